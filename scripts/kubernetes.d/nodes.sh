@@ -100,7 +100,7 @@ run_node() { # NUMBER
   await 60 ip address add "$address/24" dev eth0
   ip link set lo up && ip link set eth0 up && ip route add default via $control
   echo 1 >/proc/sys/net/ipv4/ip_forward
-  mkdir -p /etc/cni/net.d
+  mkdir -p /etc/cni/net.d && mount -t tmpfs tmpfs /etc/cni/net.d # the machine may have networks of its own there
   jq -n --arg subnet "$pods.$(($1 * 32))/27" '{cniVersion: "1.0.0", name: "pods",
     plugins: [{type: "ptp", ipam: {type: "host-local", subnet: $subnet, routes: [{dst: "0.0.0.0/0"}]}}]}' >/etc/cni/net.d/pods.conflist
   cat >/etc/containerd.toml <<TOML
@@ -139,9 +139,10 @@ YAML
   daemon containerd --config /etc/containerd.toml
   await 60 ctr version
   ctr --namespace k8s.io images import --local "$tools/images/shell.tar"
-  with_memory_group kubelet --config /etc/kubelet.yaml --kubeconfig "$work/$name.conf" --node-ip "$address" \
-    --node-labels "topology.kubernetes.io/zone=zone-$1" >>"$work/log/$name-kubelet.log" 2>&1 &
   ctr --namespace k8s.io images import --local "$tools/images/sidecars.tar"
+  import_image
+  with_memory_group kubelet --config /etc/kubelet.yaml --kubeconfig "$work/$name.conf" --node-ip "$address" \
+    --node-labels "topology.kubernetes.io/zone=zone-$1$(cat "$work/$name/labels" 2>/dev/null)" >>"$work/log/$name-kubelet.log" 2>&1 &
   touch "$work/$name/runs"
   wait
 }
@@ -162,7 +163,7 @@ account() {
 start_node() { # NUMBER
   local name=node-$1 pid
   mkdir -p "$work/$name"
-  (enter_groups "$name" && exec unshare --net --mount --pid --uts --ipc --cgroup --fork --mount-proc "$self" run-node "$work" "$1") >>"$work/log/$name.log" 2>&1 &
+  (enter_groups "$name" >"$work/$name/groups" && exec unshare --net --mount --pid --uts --ipc --cgroup --fork --mount-proc "$self" run-node "$work" "$1") >>"$work/log/$name.log" 2>&1 </dev/null &
   pid=$! && echo $pid >"$work/$name/pid"
   until [[ $(readlink "/proc/$pid/ns/net") != "$(readlink /proc/self/ns/net)" ]]; do sleep 0.1; done
   ip link add "$name" up master nodes type veth peer name eth0 netns $pid
@@ -181,7 +182,7 @@ run_control_plane() {
     -addext "subjectAltName=IP:$control,IP:$services.1" -keyout "$work/api.key" -out "$work/api.crt"
   openssl ecparam -name prime256v1 -genkey -noout -out "$work/accounts.key"
   account admin admin system:masters
-  for name in $(node_names); do account "$name" "system:node:$name" system:nodes; done
+  for name in node-{1..7}; do account "$name" "system:node:$name" system:nodes; done
   daemon etcd --data-dir /run/etcd
   daemon kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $control --secure-port 443 --service-cluster-ip-range $services.0/24 \
     --tls-cert-file "$work/api.crt" --tls-private-key-file "$work/api.key" --token-auth-file "$work/tokens" --authorization-mode Node,RBAC \
@@ -196,9 +197,30 @@ run_control_plane() {
   kubectl create --kustomize "$tools/crds"
   kubectl wait --for condition=Established --timeout 120s crd --all
   daemon snapshot-controller --kubeconfig "$KUBECONFIG"
+  mkfifo "$work/boot"
   touch "$work/runs"
-  wait
+  while read -r name; do start_node "${name#node-}"; done <>"$work/boot" # from here, so that they are in the test's control groups
 }
+
+# --- Nodes that come and go. The caller is inside ---------------------------------
+
+# power_on NODE [LABEL] boots a node with the disks that it had, or a new one. A new Node object gets the label, as in a node pool.
+power_on() {
+  mkdir -p "$work/$1" && echo "${2:+,$2}" >"$work/$1/labels"
+  echo "$1" >"$work/boot"
+  await 300 test -e "$work/$1/runs"
+  await 300 kubectl get --raw "/api/v1/nodes/$1/proxy/healthz"
+  await 300 kubectl wait --for condition=Ready "node/$1"
+}
+
+power_off() { # NODE
+  ip link delete "$1"
+  ip route delete "$pods.$((${1#node-} * 32))/27"
+  end_groups "$work/$1/groups"
+  rm "$work/$1/runs"
+}
+
+erase() { rm -rf --one-file-system "${work:?}/$1"; } # NODE that is off
 
 # --- Start and end ------------------------------------------------------------------
 
@@ -222,34 +244,39 @@ start_kubernetes() { # NODES
   await 120 inside kubectl get serviceaccount default
 }
 
-# load_image gives each node the image of dfs, as dfs:1 and dfs:2. The caller is inside.
-load_image() {
-  local name
-  for name in $(node_names); do
-    on "$name" ctr --namespace k8s.io images import --local --index-name docker.io/library/dfs:test "$work/dfs.tar"
-    on "$name" ctr --namespace k8s.io images tag --force docker.io/library/dfs:{test,1,2}
-  done >/dev/null
+# import_image [on NODE] gives a node the image of dfs, as dfs:1 and dfs:2.
+import_image() {
+  "$@" ctr --namespace k8s.io images import --local --index-name docker.io/library/dfs:test "$work/dfs.tar"
+  "$@" ctr --namespace k8s.io images tag --force docker.io/library/dfs:{test,1,2}
 }
 
-# members lists the processes in the control groups of the test.
-members() { xargs -r -I GROUP find GROUP -name cgroup.procs -exec cat {} + <"$work/groups" 2>/dev/null | sort -u; }
+# load_image gives each node the newest image. The caller is inside.
+load_image() {
+  local name
+  for name in $(node_names); do import_image on "$name"; done >/dev/null
+}
 
-# abort_mounts ends the connections of the nodes' FUSE mounts. A process that waits for one of them ignores SIGKILL.
+# members FILE lists the processes in the control groups that the file names.
+members() { xargs -r -I GROUP find GROUP -name cgroup.procs -exec cat {} + <"$1" 2>/dev/null | sort -u; }
+
+# abort_mounts FILE ends the connections of their FUSE mounts. A process that waits for one of them ignores SIGKILL.
 abort_mounts() {
   local pid
-  for pid in $(members); do cat "/proc/$pid/mountinfo" 2>/dev/null; done | awk '/ - fuse\.dfs/ && $5 ~ /^\/var\/lib\/kubelet\// { sub(/.*:/, "", $3); print $3 }' | sort -u |
+  for pid in $(members "$1"); do cat "/proc/$pid/mountinfo" 2>/dev/null; done | awk '/ - fuse\.dfs/ && $5 ~ /^\/var\/lib\/kubelet\// { sub(/.*:/, "", $3); print $3 }' | sort -u |
     unshare --mount sh -c 'mount -t fusectl fusectl /sys/fs/fuse/connections 2>/dev/null; while read -r n; do echo 1 >"/sys/fs/fuse/connections/$n/abort"; done'
 }
 
-no_members() { [[ -z $(members) ]]; }
+no_members() { [[ -z $(members "$1") ]]; }
+
+end_groups() { # FILE
+  local group
+  abort_mounts "$1" || true
+  members "$1" | grep -vx 0 | xargs -r kill -KILL 2>/dev/null || true
+  await 120 no_members "$1"
+  while read -r group; do [[ ! -d $group ]] || await 30 find "$group" -depth -type d -delete; done <"$1"
+}
 
 stop_kubernetes() {
-  local group
-  if [[ -s $work/groups ]]; then
-    abort_mounts || true
-    members | xargs -r kill -KILL 2>/dev/null || true
-    await 120 no_members
-    while read -r group; do [[ ! -d $group ]] || await 30 find "$group" -depth -type d -delete; done <"$work/groups"
-  fi
+  [[ ! -s $work/groups ]] || end_groups "$work/groups"
   rm -rf --one-file-system "$work"
 }

@@ -71,7 +71,7 @@ ours() { kubectl --namespace storage "$@"; }
 
 # chart VERB RELEASE NAMESPACE FLAGS... runs helm with the images that the nodes have.
 chart() {
-  helm "$1" "$2" "$repository/chart" --namespace "$3" --create-namespace --set-string image.tag=1 --set image.pullPolicy=Never \
+  helm "$1" "$2" "${chart_folder:-$repository/chart}" --namespace "$3" --create-namespace --set-string image.tag=1 --set image.pullPolicy=Never \
     --set controller.provisionerImage=sidecars:test,controller.resizerImage=sidecars:test,controller.snapshotterImage=sidecars:test "${@:4}"
 }
 
@@ -79,18 +79,23 @@ chart() {
 rolled_out() { kubectl --namespace "$1" rollout status --timeout 900s "${@:2}" >/dev/null; }
 
 all_ready() {
-  rolled_out storage statefulset/dfs-master daemonset/dfs-chunk deployment/dfs-controller daemonset/dfs-{node,keeper}
+  rolled_out storage statefulset/dfs-master daemonset/dfs-chunk deployment/dfs-{operator,controller} daemonset/dfs-{node,keeper}
 }
+
+small_reserve='cluster.chunkArgs={--reserve=1GiB}' # the machine's disk may be fuller than a kubelet likes
 
 # install_own FLAGS... installs the chart with a cluster on the nodes' disks.
 install_own() {
   local small=()
   (($(cat "$work/nodes") >= 3)) || small=(--set 'cluster.masters=1,cluster.policy=copies=1')
-  chart install dfs storage --set 'cluster.disks={/srv/dfs}' "${small[@]}" "$@" >"$work/notes"
+  chart install dfs storage --set 'cluster.disks={/srv/dfs}' --set "$small_reserve" "${small[@]}" "$@" >"$work/notes"
 }
 
 # admin ARGUMENTS... runs dfs as an admin of that cluster.
-admin() { DFS_CERTIFICATE=$work/node-1/srv/dfs/master/admin.pem dfs --masters "$(node_names | while read -r n; do address_of "$n"; done | paste -sd ,)" --timeout 60s "$@"; }
+admin() {
+  (umask 77 && field --namespace storage secret dfs-admin '.data.admin\.pem' | base64 -d >"$work/admin.pem")
+  DFS_CERTIFICATE=$work/admin.pem dfs --masters "$(node_names | while read -r n; do address_of "$n"; done | paste -sd ,)" --timeout 60s "$@"
+}
 
 # mount_root FOLDER mounts the whole file system beside the control plane.
 mount_root() {

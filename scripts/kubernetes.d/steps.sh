@@ -1,14 +1,15 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
-# What must hold. The step NAME is the function step_NAME.
+# What must hold. The step NAME is the function step_NAME, here or in pool.sh and changes.sh.
 
-steps=(values install manual modes size snapshots folder retained parameters users names s3 fencing handover both dead postgres upgrade existing reinstall clean)
+steps=(values install manual modes size snapshots folder retained parameters users names s3 fencing handover both dead postgres upgrade
+  drain pool second-fault existing reinstall clean recover gitops released)
 
 run_steps() {
   local step
   report_failures
   for step in ${1//,/ }; do
     say "$step"
-    "step_$step"
+    "step_${step//-/_}"
   done
 }
 
@@ -37,6 +38,14 @@ step_values() {
   fails 'want copies=1' chart template dfs storage --set "$own,storageClass.parameters.policy=raid5"
   fails 'size with a unit' chart template dfs storage --set "$own,node.memory=2"
   fails 'too few' chart install dfs storage --dry-run=server --set "$own,cluster.masters=5"
+  fails 'want 128MiB' chart template dfs storage --set "$own,node.memory=64MiB"
+  fails 'make the limit twice' chart template dfs storage --set "$own,node.resources.limits.memory=256Mi"
+  fails 'nolock.*does not know' chart template dfs storage --set "$own,storageClass.mountOptions={noatime,nolock}"
+  fails 'tag in quotes' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.10}')
+  says 'trash: "off"' chart template dfs storage --set "$own,enabled=true" --values <(echo 'storageClass: {parameters: {trash: off}}')
+  says '"memory":"1536Mi"' chart template dfs storage --set "$own,cluster.masterMemory=1.5G"
+  says '"velero": "true"' chart template dfs storage --set "$own,snapshotClass.create=true,snapshotClass.labels.velero=true"
+  says 'annotations: ."team":"7"' chart template dfs storage --set "$own,podAnnotations.team=7"
   says '--masters=a,b,c"' chart template dfs storage --set "existing={$token@a,b,c}"
   says '--memory=2GiB' chart template dfs storage --set 'cluster.disks=/srv/dfs,node.memory=2 Gi'
   says 'alert: DfsNoLeader' chart template dfs storage --set "$own,monitoring.enabled=true,monitoring.open=true" --api-versions monitoring.coreos.com/v1
@@ -275,10 +284,12 @@ step_both() {
   clear_away
 }
 
+acting_node() { field --namespace storage pod "$(field --namespace storage lease "$1" .spec.holderIdentity)" .spec.nodeName; } # LEASE
+
 # A node loses its network, with the controller, a master, a chunk server and a writer on it.
 step_dead() {
   local dead next=node-1 began
-  dead=$(field --namespace storage pods --selector app.kubernetes.io/component=controller '.items[0].spec.nodeName')
+  dead=$(acting_node csi.dfs.io-controller)
   [[ $dead != "$next" ]] || next="node-2"
   { claim moved ReadWriteOnce 1Gi && pod old "$dead" moved; } | apply
   running old
@@ -307,16 +318,16 @@ start_database() { # NODE
   await 300 within database pg_isready
 }
 
-# under_load COMMAND... runs a command while PostgreSQL commits on node-1. Then it kills the database, and starts it on node-2.
+# under_load NODE COMMAND... runs a command while PostgreSQL commits on a node. Then it kills the database, and starts it on node-2.
 under_load() {
   local commits load
   claim data ReadWriteOnce 2Gi | apply
-  start_database node-1
+  start_database "$1"
   within database 'pgbench --initialize --quiet 2>/dev/null'
   kubectl exec database -- sh -c 'echo $$ >/tmp/load; exec pgbench --client 2 --rate 40 --time 3600' >"$work/load" 2>&1 &
   load=$!
   await 60 within database 'test -s /tmp/load'
-  "$@"
+  "${@:2}"
   within database 'kill -ALRM $(cat /tmp/load)' # as when its time is over
   wait $load || die "pgbench has failed: $(cat "$work/load")"
   commits=$(sed -n 's/^number of transactions actually processed: //p' "$work/load")
@@ -353,7 +364,7 @@ twenty_blows() {
   done
 }
 
-step_postgres() { under_load twenty_blows; }
+step_postgres() { under_load node-1 twenty_blows; }
 
 # count_daemons prints the number of masters and chunk servers again and again.
 count_daemons() { while sleep 0.2; do pgrep --count --exact 'dfs-master|dfs-chunk' || true; done; }
@@ -373,10 +384,9 @@ upgrade_chart() {
 evict() { jq -n --arg name "$1" '{apiVersion: "policy/v1", kind: "Eviction", metadata: {name: $name}}' | kubectl create --raw "/api/v1/namespaces/storage/pods/$1/eviction" --filename -; }
 
 step_upgrade() {
-  under_load upgrade_chart
-  evict dfs-master-0 >/dev/null
-  fails 'disruption budget' evict dfs-master-1
-  await 400 says '^1$' field --namespace storage poddisruptionbudget dfs-master .status.disruptionsAllowed
+  under_load node-1 upgrade_chart
+  fails 'disruption budget' evict dfs-master-0
+  can_spare_a_node
 }
 
 # --- A cluster that exists ----------------------------------------------------------
@@ -397,6 +407,15 @@ step_existing() {
   running a && bound later
   within a 'echo here >/first/f; sync /first/f'
   says default/first other volumes list
+
+  # A second driver in the same folder never becomes ready, and fences nobody.
+  chart install twin twin --set "driver=twin.dfs.io,existing=$(other auth token --role csi --path /k8s 2>/dev/null)" \
+    --set controller.replicas=1,node.kubeletDir=/srv >/dev/null
+  await 240 says 'belongs to the driver "other.dfs.io@' field --namespace twin events '.items[*].message'
+  await 120 says 'not the folder of the kubelet' kubectl logs --namespace twin daemonset/twin-node
+  expect 'ready controllers of the twin' "$(field --namespace twin deployment twin-controller .status.readyReplicas)" ''
+  within a 'echo >/first/g; sync /first/g'
+  helm uninstall twin --namespace twin >/dev/null
 
   fails 'No space' within a 'dd if=/dev/zero of=/first/all bs=1M count=400 conv=fsync'
   await 120 says FULL other status
@@ -438,13 +457,13 @@ step_reinstall() {
 
   # With the wrong disks it makes no second cluster.
   install_own --set 'cluster.disks={/srv/typo}'
-  await 120 says "no node has the folder of a master of cluster $id" ours logs --selector app.kubernetes.io/component=found
+  await 120 says "no node has the folder of a master of cluster $id" ours logs --selector app.kubernetes.io/component=operator
   uninstall
   expect 'authorities on the wrong disks' "$(find "$work"/node-*/srv/typo -name authority.pem)" ''
 
   # The disks are enough, as after the loss of Kubernetes itself.
   gone secrets --all --namespace storage
-  kubectl label nodes --all csi.dfs.io/master- >/dev/null
+  kubectl label nodes --all csi.dfs.io/{master,storage}- >/dev/null
   install_own
   pod a node-2 kept | apply
   all_ready && running a

@@ -57,3 +57,16 @@ build_image() {
   for module in . s3 csi; do CGO_ENABLED=0 go build -C "$repository/$module" -ldflags '-s -w' -o "$work/root/bin/" ./cmd/...; done
   if [[ -n ${DFS_KUBERNETES_IMAGE:-} ]]; then cp "$DFS_KUBERNETES_IMAGE" "$work/dfs.tar"; else image "$work/dfs.tar" "$work/root"; fi
 }
+
+# get_release puts the source and the image of the last release into $tools/release, for the step released.
+get_release() {
+  local commit module folder=$tools/release
+  commit=$("$repository/scripts/last-release")
+  [[ $(cat "$folder/commit" 2>/dev/null) != "$commit" ]] || return 0
+  say "compiling the last release"
+  rm -rf "$folder" && mkdir -p "$folder"/{source,root/tmp} && chmod 1777 "$folder/root/tmp"
+  git -C "$repository" archive "$commit" | tar -x -C "$folder/source"
+  for module in . csi; do CGO_ENABLED=0 go build -C "$folder/source/$module" -buildvcs=false -ldflags '-s -w' -o "$folder/root/bin/" ./cmd/...; done
+  image "$folder/released.tar" "$folder/root"
+  echo "$commit" >"$folder/commit"
+}
