@@ -36,7 +36,7 @@ func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
 		"dfs purge e/pw --yes | grep -q 'from 3 snapshots'; ! grep -r ^V .dfs-snapshots/",
 		"dfs snapshot restore site/img --at one --yes 2>&1 | grep -q 'something else in snapshot one'; test -f other/img/new",
 		"dfs log site/img/a 2>&1 | grep -q 'site is a symlink'", "dfs purge site/img/a --dry-run 2>&1 | grep -q 'site is a symlink'",
-		"dfs trash restore . --since 1h --dry-run 2>&1 | grep -q '/site stays in the trash'",
+		"dfs trash restore . --since 1h --dry-run 2>&1 | grep -q 'names are taken.*/site'",
 		"dfs snapshot restore same/img --at one --yes; test ! -e other/img/new",
 		"dfs snapshot restore site --at one --yes; test ! -L site -a -f site/img/a")
 }
