@@ -33,8 +33,8 @@ func (d *daemon) turn(ctx context.Context, done bool) error {
 	return err
 }
 
-// awaitTurn returns when the daemon may end. An admin who deletes its pod waits for d.patience at most. A rollout waits for as
-// long as it takes, because nobody may be watching it.
+// awaitTurn returns when the daemon may end. An admin who deletes its pod waits for d.patience at most. A rollout or a drain
+// waits for as long as it takes, because nobody may be watching it.
 func (d *daemon) awaitTurn(ctx context.Context) {
 	began, rollout, told := time.Now(), false, events{release: &d.release}
 	_ = d.until(ctx, "the turn to restart", func(ctx context.Context) error { // it fails only when the daemon has ended
@@ -55,7 +55,7 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 			err = d.turn(ctx, false)
 		}
 		switch waited := time.Since(began); {
-		case err != nil && !rollout && waited > d.patience:
+		case err != nil && !rollout && !node.Spec.Unschedulable && waited > d.patience:
 			d.logger.Warn("ending without a turn", "after", d.patience)
 			return nil
 		case err != nil && waited > askTimeout:

@@ -148,7 +148,7 @@ func (a *admitter) plans(wanted map[string]*demand, now time.Time) map[string]wo
 		}
 		p := planFor(volume, d, a.have[volume], now)
 		for _, u := range p.waiting {
-			a.tell(u, fmt.Sprintf("the claim %s is for one node while a pod writes, and the pod %s on the node %s has it: delete that pod, or use a claim with ReadWriteMany",
+			a.tell(u, fmt.Sprintf("the claim %s is for one node, and the pod %s on the node %s has it: delete that pod, or use a claim with ReadWriteMany",
 				u.claim, d.nodes[p.holder].pods[0].Name, p.holder))
 		}
 		if p.changes() && len(a.busy)+len(all) < volumesAtOnce {

@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path"
+	"testing"
+	"time"
+
+	"dfs/csi/kube"
+	"dfs/csi/test/fakekube"
+	"dfs/internal/virtualtime"
+)
+
+// The daemon has no certificate, so it never gets its turn.
+func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
+	for name, c := range map[string]struct {
+		revision, hurry string
+		cordoned        bool
+		want            time.Duration
+	}{
+		"a deleted pod": {revision: "old", want: time.Minute},
+		"a rollout":     {revision: "new", want: 5 * time.Minute},
+		"a drain":       {revision: "old", cordoned: true, want: 5 * time.Minute},
+		"skip-turn":     {revision: "new", hurry: "true"},
+	} {
+		api := fakekube.Start(t).InMemory(func() bool { return false })
+		virtualtime.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			d := daemon{kind: masterKind, node: "a", patience: time.Minute, release: release{api: api, namespace: "n", name: "dfs", logger: slog.New(slog.DiscardHandler)}}
+			node := kube.Node{Meta: kube.Meta{Name: "a", Annotations: map[string]string{d.key(hurryNote): c.hurry}}}
+			node.Spec.Unschedulable = c.cordoned
+			set := map[string]any{
+				"metadata": kube.Meta{Name: "dfs-master", Annotations: map[string]string{programsNote: "untried"}},
+				"status":   map[string]string{"currentRevision": "old", "updateRevision": c.revision},
+			}
+			if err := errors.Join(api.Create(ctx, kube.Nodes, node, nil), api.Create(ctx, path.Dir(d.pathOf(masterKind)), set, nil)); err != nil {
+				t.Fatal(err)
+			}
+			began := time.Now()
+			if d.awaitTurn(ctx); time.Since(began).Round(time.Minute) != c.want {
+				t.Errorf("%s: waited %v, want %v", name, time.Since(began), c.want)
+			}
+		})
+	}
+}
