@@ -35,6 +35,7 @@ const (
 	FormerRulesTable = 20 // by freed folder. The state writes it itself
 	RestoreTable     = 21 // by the hash of the request: the restores that have not ended
 	CrossedTable     = 22 // by area: a marker, while an older hard link crosses its border. 0: the level of the search for them
+	TrailTable       = 23 // by inode. The state writes it itself
 
 	CutTable = 30 // by file: the truncation or hole that is between its steps
 )

@@ -7,8 +7,7 @@ import (
 	"dfs/meta/trail"
 )
 
-// TrailTable has an entry by inode: see package trail. The state writes it itself, from TrustLevel on.
-const TrailTable = 23
+// This file writes TrailTable, from TrustLevel on. See package trail.
 
 // birthSkew is by how many seconds the clock of a file's maker may be ahead of the leader's.
 const birthSkew = 60
