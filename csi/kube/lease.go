@@ -100,7 +100,7 @@ func (e *Election) write(ctx context.Context, holder string) error {
 	if l.ResourceVersion != e.version {
 		e.version, e.seen = l.ResourceVersion, time.Now()
 	}
-	if l.Spec.Holder != "" && l.Spec.Holder != e.Candidate && time.Since(e.seen) < leaseDuration {
+	if l.Spec.Holder != "" && l.Spec.Holder != e.Candidate && time.Since(e.seen).Seconds() < float64(l.Spec.Seconds) {
 		return errStandby
 	}
 	l.Name, l.Spec.Holder, l.Spec.Seconds, l.Spec.Renewed = e.Lease.Name, holder, int(leaseDuration.Seconds()), time.Now().UTC().Format(microTime)

@@ -24,7 +24,7 @@ func (r *rig) giveLease(holder string) {
 	r.cluster.Eventually("the Lease changes", func() error {
 		var l kube.Lease
 		r.ok(r.kube.Get(r.ctx(), path, &l))
-		l.Spec.Holder = holder
+		l.Spec.Holder, l.Spec.Seconds = holder, 3600
 		return r.kube.Update(r.ctx(), path, l, nil)
 	})
 }
