@@ -29,7 +29,7 @@ import (
 // FS is a file system as one client sees it. Safe for concurrent use.
 type FS struct {
 	cfg  Config
-	life *life.Life
+	life life.Life
 	ctx  context.Context // that of life
 
 	link    *session.Link

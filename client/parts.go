@@ -9,7 +9,6 @@ import (
 	"dfs/client/fetch"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/life"
 	"dfs/client/internal/locks"
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
@@ -20,13 +19,15 @@ import (
 
 // newFS makes the parts of a client. This file has all that they know of each other beyond their imports.
 func newFS(cfg Config) *FS {
-	lf := &life.Life{Logger: cfg.Logger, Clock: cfg.Clock, Now: cfg.Now, OpTimeout: cfg.OpTimeout}
-	lf.Journal.Store(cfg.Journal)
-	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
-	fs := &FS{cfg: cfg, life: lf, ctx: lf.Ctx, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
+	fs := &FS{cfg: cfg, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
 		flushing: wait.NewKick(), inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{},
 		released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}}
+	lf := &fs.life
+	lf.Logger, lf.Clock, lf.Now, lf.OpTimeout = cfg.Logger, cfg.Clock, cfg.Now, cfg.OpTimeout
+	lf.Journal.Store(cfg.Journal)
+	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
+	fs.ctx = lf.Ctx
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
 	fs.link = session.NewLink(lf, cfg.Masters, cfg.Dialer, cfg.Host, session.Events{Expired: fs.replace, NewMap: fs.passMap, Orphans: fs.noteOrphans, Receipt: fs.receiptFor})
 	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
