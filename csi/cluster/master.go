@@ -50,11 +50,11 @@ func (m *master) run(ctx context.Context, more []string) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		if err == nil || m.stopped(ctx) != nil {
+		if m.stopped(ctx) != nil {
 			continue
 		}
 		switch folder, unreadable := readMaster(m.dir); {
-		case unreadable == nil && folder.Cluster == 0:
+		case err != nil && unreadable == nil && folder.Cluster == 0:
 			return &cli.ExitCode{Code: exitEmpty, Err: err}
 		case unreadable != nil || !m.wasRemoved(ctx, folder):
 			return err
@@ -129,15 +129,23 @@ const (
 	stopPoll  = 3 * time.Second
 )
 
-// tend has the leader keep the Secrets valid. It returns when an admin stops the master.
+// tend has the leader keep the Secrets valid. It returns when an admin stops the master, or when the cluster has removed it:
+// a removed master would run on for ever, and never join again.
 func (m *master) tend(ctx context.Context) {
-	var writing sync.WaitGroup
-	defer writing.Wait()
+	var all sync.WaitGroup
+	defer all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	writing.Go(func() {
+	all.Go(func() {
 		for more := true; more; more = wait.For(ctx, tendEvery) {
 			_ = m.until(ctx, "the Secrets", m.writeSecrets) // it fails only when ctx ends
+		}
+	})
+	all.Go(func() {
+		for wait.For(ctx, tendEvery) {
+			if folder, err := readMaster(m.dir); err == nil && m.wasRemoved(ctx, folder) {
+				cancel()
+			}
 		}
 	})
 	for wait.For(ctx, stopPoll) && m.stopped(ctx) == nil {
