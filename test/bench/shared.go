@@ -49,7 +49,7 @@ func sharedGroups() []group {
 		treeOfOther("tar", "tar -c 0 | wc -c"),
 		treeOfOther("chmod", "chmod -R go-r 0"),
 		treeOfOther("rm", "rm -r 0"),
-	}, rankGroups()...)
+	}, append(pingPongGroups(), rankGroups()...)...)
 }
 
 // peer is the program on one of the mounts.
