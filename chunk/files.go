@@ -1,13 +1,13 @@
 package chunk
 
 import (
-	"container/list"
 	"errors"
 	"os"
 	"sync"
 	"syscall"
 
 	"dfs/internal/disk"
+	"dfs/internal/order"
 )
 
 // files limits how many fragment files are open. Of those that are not in use, it closes the one that
@@ -16,7 +16,7 @@ type files struct {
 	max int
 
 	mu   sync.Mutex
-	idle list.List // of *fragment, open and not in use, the oldest first
+	idle order.List[*fragment] // open and not in use, the oldest first
 	open int
 }
 
@@ -24,8 +24,8 @@ type files struct {
 type handle struct {
 	file disk.File
 	refs int
-	elem *list.Element // in files.idle
-	gone bool          // release closes it after the last use
+	elem *order.Place // in files.idle
+	gone bool         // release closes it after the last use
 }
 
 // acquire opens the fragment's file if necessary, and keeps it open until release. It opens the file
@@ -118,7 +118,7 @@ func (f *files) forget(c *fragment) {
 // +checklocks:f.mu
 func (f *files) evictLocked(extra []disk.File) []disk.File {
 	for f.open > f.max && f.idle.Len() > 0 {
-		extra = append(extra, f.closeLocked(f.idle.Front().Value.(*fragment)))
+		extra = append(extra, f.closeLocked(f.idle.Oldest()))
 	}
 	return extra
 }

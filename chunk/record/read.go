@@ -1,13 +1,13 @@
 package record
 
 import (
-	"container/list"
 	"fmt"
 	"io"
 	"slices"
 	"sync"
 
 	"dfs"
+	"dfs/internal/order"
 )
 
 // Piece says where some bytes of a record are.
@@ -141,8 +141,8 @@ const headBytesMax = 8 << 20
 // access to the disk. Records never change, so the headers stay valid.
 type Cache struct {
 	mu    sync.Mutex
-	lru   list.List // of *Header, the newest first
-	index map[dfs.ChunkID]map[uint32]*list.Element
+	lru   order.List[*Header] // the oldest first
+	index map[dfs.ChunkID]map[uint32]*order.Place
 	bytes int
 }
 
@@ -156,8 +156,7 @@ func (c *Cache) get(id dfs.ChunkID, record uint32) (Header, bool) {
 	if e == nil {
 		return Header{}, false
 	}
-	c.lru.MoveToFront(e)
-	return *e.Value.(*Header), true
+	return *c.lru.MoveToBack(e), true
 }
 
 func (c *Cache) put(id dfs.ChunkID, h Header) {
@@ -165,19 +164,19 @@ func (c *Cache) put(id dfs.ChunkID, h Header) {
 	defer c.mu.Unlock()
 	records := c.index[id]
 	if c.index == nil {
-		c.index = map[dfs.ChunkID]map[uint32]*list.Element{}
+		c.index = map[dfs.ChunkID]map[uint32]*order.Place{}
 	}
 	if records == nil {
-		records = map[uint32]*list.Element{}
+		records = map[uint32]*order.Place{}
 		c.index[id] = records
 	}
 	if records[h.Offset] != nil {
 		return
 	}
-	records[h.Offset] = c.lru.PushFront(&h)
+	records[h.Offset] = c.lru.PushBack(&h)
 	c.bytes += headCost(&h)
 	for c.bytes > headBytesMax {
-		c.removeLocked(c.lru.Back())
+		c.removeLocked(c.lru.Front())
 	}
 }
 
@@ -191,8 +190,8 @@ func (c *Cache) Drop(id dfs.ChunkID) {
 }
 
 // +checklocks:c.mu
-func (c *Cache) removeLocked(e *list.Element) {
-	h := c.lru.Remove(e).(*Header)
+func (c *Cache) removeLocked(e *order.Place) {
+	h := c.lru.Remove(e)
 	c.bytes -= headCost(h)
 	records := c.index[h.Chunk]
 	delete(records, h.Offset)

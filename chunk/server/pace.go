@@ -1,11 +1,9 @@
 package server
 
 import (
-	"context"
 	"sync"
-	"time"
 
-	"dfs/internal/wait"
+	"dfs/internal/pace"
 )
 
 // Rates in bytes a second for each disk, unless an admin has set one for the whole server.
@@ -24,11 +22,11 @@ type throttle struct {
 	whole func() int64 // bytes a second of the server; 0: not set
 
 	mu     sync.Mutex
-	pacers map[string]*pacer // by data folder; the empty name has that of the server
+	pacers map[string]*pace.Limiter // by data folder; the empty name has that of the server
 }
 
 // of returns the pacer for a data folder, and its full rate. shared says that all folders have this pacer.
-func (t *throttle) of(dir string) (p *pacer, rate int64, shared bool) {
+func (t *throttle) of(dir string) (p *pace.Limiter, rate int64, shared bool) {
 	rate = t.each
 	if whole := t.whole(); whole > 0 {
 		dir, rate, shared = "", whole, true
@@ -36,10 +34,10 @@ func (t *throttle) of(dir string) (p *pacer, rate int64, shared bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.pacers == nil {
-		t.pacers = map[string]*pacer{}
+		t.pacers = map[string]*pace.Limiter{}
 	}
 	if t.pacers[dir] == nil {
-		t.pacers[dir] = &pacer{}
+		t.pacers[dir] = &pace.Limiter{Burst: paceBurst}
 	}
 	return t.pacers[dir], rate, shared
 }
@@ -50,27 +48,4 @@ func (t *throttle) disks(have int) int {
 		have = int(min(int64(have), (whole-1)/t.each+1))
 	}
 	return max(have, 1)
-}
-
-// pacer limits a rate of bytes.
-type pacer struct {
-	mu   sync.Mutex
-	next time.Time // when the bytes so far would have passed at the rate
-}
-
-// wait waits until n bytes may pass.
-func (p *pacer) wait(ctx context.Context, n int, perSecond int64) error {
-	p.mu.Lock()
-	now, rate := time.Now(), float64(perSecond)
-	burst := time.Duration(float64(paceBurst) / rate * float64(time.Second))
-	if earliest := now.Add(-burst); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	p.next = p.next.Add(time.Duration(float64(n) / rate * float64(time.Second)))
-	left := p.next.Sub(now)
-	p.mu.Unlock()
-	if left > time.Millisecond {
-		wait.For(ctx, left)
-	}
-	return ctx.Err()
 }

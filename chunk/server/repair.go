@@ -346,7 +346,7 @@ func (s *Server) paceRepair(ctx context.Context, dir string, n int, urgent bool)
 	if !urgent {
 		rate = s.busy.yield(rate)
 	}
-	return p.wait(ctx, n, rate)
+	return p.Wait(ctx, time.Now(), n, rate)
 }
 
 // paceRead limits the verification of a chunk to the rate of repair.

@@ -97,7 +97,7 @@ func (s *Server) scrubOn(ctx context.Context, at *scrubbed) error {
 func (s *Server) scrubDisk(ctx context.Context, run *scrubRun, dir string, due func() time.Time) {
 	pace := func(n int) error {
 		p, rate, left := run.rest(dir)
-		return p.wait(ctx, n, s.inTime(rate, left, time.Until(due())))
+		return p.Wait(ctx, time.Now(), n, s.inTime(rate, left, time.Until(due())))
 	}
 	for f := run.next(dir); f != nil; f = run.next(dir) {
 		if _, still := s.store.Peek(dfs.ChunkID(f.Chunk)); still { // the list may be days old

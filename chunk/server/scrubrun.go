@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/pace"
 	"dfs/proto/metapb"
 )
 
@@ -101,7 +102,7 @@ func (r *scrubRun) progress() scrubbed {
 }
 
 // rest returns the pacer of a data folder, its full rate, and the bytes that still have to pass it.
-func (r *scrubRun) rest(dir string) (p *pacer, rate int64, bytes uint64) {
+func (r *scrubRun) rest(dir string) (p *pace.Limiter, rate int64, bytes uint64) {
 	p, rate, shared := r.limit.of(dir)
 	r.mu.Lock()
 	defer r.mu.Unlock()

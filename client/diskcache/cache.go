@@ -1,7 +1,6 @@
 package diskcache
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/order"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -66,7 +66,7 @@ type Cache struct {
 
 	mu     sync.Mutex
 	chunks map[name]*entry
-	order  list.List // of the *entry that are not pinned, the least recently used first
+	order  order.List[*entry] // those that are not pinned, the least recently used first
 	stats  Stats
 	purged uint64 // the last purge that a map has told of
 }

@@ -2,7 +2,6 @@ package diskcache
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/order"
 )
 
 // Bounds of the space.
@@ -31,7 +31,7 @@ type entry struct {
 	name  name
 	bytes int64
 	used  time.Time
-	place *list.Element // nil: it is pinned
+	place *order.Place // nil: it is pinned
 }
 
 func farFuture() time.Time { return time.Now().Add(keptFor) }
@@ -52,8 +52,8 @@ func (c *Cache) use(n name) bool {
 //
 // +checklocks:c.mu
 func (c *Cache) oldestLocked(since time.Time) *entry {
-	if first := c.order.Front(); first != nil && first.Value.(*entry).used.Before(since) {
-		return first.Value.(*entry)
+	if first := c.order.Oldest(); first != nil && first.used.Before(since) {
+		return first
 	}
 	return nil
 }

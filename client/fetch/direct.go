@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/chunk/record"
+	"dfs/internal/order"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
 )
@@ -39,8 +39,8 @@ type direct struct {
 
 	mu      sync.Mutex
 	files   map[directKey]*directFile
-	order   *list.List          // of *directFile, the least recently used first
-	local   map[dfs.NodeID]bool // servers that have handed out a file
+	order   order.List[*directFile] // the least recently used first
+	local   map[dfs.NodeID]bool     // servers that have handed out a file
 	refused map[dfs.NodeID]time.Time
 	secrets map[dfs.NodeID][]byte // that go with each request for a file
 	closing *time.Timer           // closes unused files; nil: none is open
@@ -59,11 +59,11 @@ type directFile struct {
 	refs  int
 	gone  bool // the last reader closes it
 	used  time.Time
-	place *list.Element
+	place *order.Place
 }
 
 func newDirect(cfg *Config) *direct {
-	return &direct{cfg: cfg, files: map[directKey]*directFile{}, order: list.New(), local: map[dfs.NodeID]bool{}, refused: map[dfs.NodeID]time.Time{}, secrets: map[dfs.NodeID][]byte{}}
+	return &direct{cfg: cfg, files: map[directKey]*directFile{}, local: map[dfs.NodeID]bool{}, refused: map[dfs.NodeID]time.Time{}, secrets: map[dfs.NodeID][]byte{}}
 }
 
 // read reads [from, to) of the part of a record that a server has, in whole pages, if the server is
@@ -139,10 +139,8 @@ func (d *direct) acquire(ctx context.Context, key directKey, addr string) *direc
 	if d.closing == nil {
 		d.closing = time.AfterFunc(directIdle, d.closeIdle)
 	}
-	for e := d.order.Front(); e != nil && len(d.files) > directFiles; {
-		old := e.Value.(*directFile)
-		e = e.Next()
-		d.removeLocked(old)
+	for len(d.files) > directFiles {
+		d.removeLocked(d.order.Oldest())
 	}
 	return d.useLocked(key)
 }
@@ -218,9 +216,7 @@ func (d *direct) closeIdle() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.closing = nil
-	for e := d.order.Front(); e != nil; {
-		f := e.Value.(*directFile)
-		e = e.Next()
+	for f := range d.order.All() {
 		if time.Since(f.used) >= directIdle {
 			d.removeLocked(f)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/internal/procfs"
+	"dfs/internal/wait"
 )
 
 // Set is the threads that have yet to take over a reply about a name that the kernel already
@@ -121,11 +122,9 @@ func (t *Set) Wait(ctx context.Context, folder dfs.Ino) {
 	}
 	for thread, reply := range t.of(folder) {
 		before, _ := procfs.StateOf(thread) // if the thread has ended, movedOn finds that out
-		for pause := takingPoll; t.isTaking(thread, reply) && !movedOn(thread, time.Since(reply.at), before); pause = min(2*pause, takingPollMax) {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-				return
+		for pause := range wait.Backoff(takingPoll, takingPollMax) {
+			if !t.isTaking(thread, reply) || movedOn(thread, time.Since(reply.at), before) || !wait.For(ctx, pause) {
+				break
 			}
 		}
 	}

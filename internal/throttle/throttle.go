@@ -2,7 +2,6 @@
 package throttle
 
 import (
-	"container/list"
 	"context"
 	"fmt"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs/internal/order"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -32,11 +32,11 @@ const (
 // and the client would send it again and again. Without the leader's advice it lets all pass. The zero value is ready.
 type Throttle struct {
 	mu      sync.Mutex
-	limit   int           // of requests under way; 0: none
-	active  int           // requests under way
-	queued  time.Duration // how long the last requests have waited at the leader
-	waiters list.List     // of chan struct{}, in order
-	refused time.Time     // the last refusal
+	limit   int                       // of requests under way; 0: none
+	active  int                       // requests under way
+	queued  time.Duration             // how long the last requests have waited at the leader
+	waiters order.List[chan struct{}] // in order
+	refused time.Time                 // the last refusal
 	easing  *time.Timer
 }
 
@@ -114,7 +114,7 @@ func (t *Throttle) setLocked(limit int) {
 		t.easing.Reset(after)
 	}
 	for t.limit = limit; t.waiters.Len() > 0 && t.hasRoomLocked(); t.active++ {
-		close(t.waiters.Remove(t.waiters.Front()).(chan struct{}))
+		close(t.waiters.Remove(t.waiters.Front()))
 	}
 }
 

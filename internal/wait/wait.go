@@ -3,6 +3,7 @@ package wait
 
 import (
 	"context"
+	"iter"
 	"sync"
 	"time"
 )
@@ -10,6 +11,15 @@ import (
 // For waits for d. It returns false when ctx ends first.
 func For(ctx context.Context, d time.Duration) bool {
 	return Kick(nil).Wait(ctx, d)
+}
+
+// Backoff yields the pauses between attempts for ever: first, and then twice as long each time, up to most.
+func Backoff(first, most time.Duration) iter.Seq[time.Duration] {
+	return func(yield func(time.Duration) bool) {
+		for pause := first; yield(pause); {
+			pause = min(2*pause, most)
+		}
+	}
 }
 
 // Run starts fn in wg, and waits for it. It fails when ctx ends first, and fn goes on then.

@@ -35,14 +35,15 @@ func (k *Keeper) awaitArea(ctx context.Context, folder dfs.Ino) error {
 		return k.group.Failure(err)
 	}
 	k.sweep.Wake() // a new level has earlier history to count
-	for pause := areaPoll; ; pause = min(2*pause, time.Second) {
+	for pause := range wait.Backoff(areaPoll, time.Second) {
 		if _, numbered, err := k.cfg.Areas.Begin(ctx, folder); err != nil || numbered {
 			return err
 		}
 		if !wait.For(ctx, pause) {
-			return k.group.Failure(ctx.Err())
+			break
 		}
 	}
+	return k.group.Failure(ctx.Err())
 }
 
 // awaitOwnArea is awaitArea for a folder that snapshots above will leave out. At every level it refuses a hard link across

@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/gossip"
+	"dfs/internal/pace"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
@@ -380,7 +381,9 @@ func (kp *Keeper) gather(list []piece) (err error) {
 	defer func() { err = errors.Join(err, mover.Close()) }()
 	left, bytes := bytesOfPieces(list), uint64(0)
 	defer kp.reclaims.gathering.Store(0)
-	for began, fails := time.Now(), 0; len(list) > 0; {
+	var limit pace.Limiter
+	for fails := 0; len(list) > 0; {
+		began := time.Now()
 		kp.reclaims.gathering.Store(left - bytes)
 		n, size := 0, uint64(0)
 		for n < min(len(list), GatherPieces) && (n == 0 || size+uint64(list[n].Len) <= gatherBatch) {
@@ -394,9 +397,8 @@ func (kp *Keeper) gather(list []piece) (err error) {
 			kp.term.Log("some bytes of nearly dead chunks cannot be rewritten now", err)
 		}
 		list, bytes = list[n:], bytes+size
-		rate := float64(kp.group.Map().Setting("repair-rate", gatherRate)) / gatherShare
-		if !wait.For(kp.ctx, time.Until(began.Add(time.Duration(float64(bytes)/rate*float64(time.Second))))) {
-			return kp.ctx.Err()
+		if err := limit.Wait(kp.ctx, began, int(size), kp.group.Map().Setting("repair-rate", gatherRate)/gatherShare); err != nil {
+			return err
 		}
 	}
 	kp.logger.Info("rewrote the rest of nearly dead chunks", "bytes", bytes)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/pace"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
@@ -31,6 +32,7 @@ type DefragConfig struct {
 
 // Defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/internals/repair.md.
 type Defrag struct {
+	limit   pace.Limiter
 	term    *group.Term
 	cfg     DefragConfig
 	mover   Mover // nil while there is nothing to rewrite
@@ -97,15 +99,15 @@ func (d *Defrag) rewriteAll(due []window, more int) (err error) {
 		}
 		due = due[looked:]
 		d.done.Add(uint64(looked))
-		pause = max(pause, d.timeFor(cost))
+		d.pay(began, cost)
 		wait.For(d.term.Context(), time.Until(began.Add(pause)))
 	}
 	return nil
 }
 
-// timeFor returns how long a rewrite must take at least.
-func (d *Defrag) timeFor(cost uint64) time.Duration {
-	return time.Duration(float64(cost) / float64(max(d.rate(), defragSlowest)) * float64(time.Second))
+// pay waits until a rewrite is within the rate, or the term ends.
+func (d *Defrag) pay(began time.Time, cost uint64) {
+	_ = d.limit.Wait(d.term.Context(), began, int(cost), max(d.rate(), defragSlowest))
 }
 
 // costOf returns the bytes of runs, and a page at least for each piece.

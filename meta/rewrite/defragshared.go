@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/repair"
 )
@@ -173,7 +172,7 @@ func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[
 		d.sharing.settled[w.window] = w.sum
 	}
 	d.done.Add(1)
-	wait.For(d.term.Context(), time.Until(began.Add(d.timeFor(cost))))
+	d.pay(began, cost)
 	return err
 }
 

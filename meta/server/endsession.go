@@ -174,9 +174,9 @@ func (l *leadership) expireSessions() {
 func (l *leadership) endSession(id dfs.SessionID, done func(), why string) {
 	defer done()
 	l.s.logger.Warn("session ended: "+why, "session", id)
-	for delay := endPause; l.ctx.Err() == nil; delay = min(2*delay, endPauseMax) {
+	for delay := range wait.Backoff(endPause, endPauseMax) {
 		err := l.closeSession(l.ctx, id)
-		if err == nil {
+		if err == nil || l.ctx.Err() != nil {
 			return
 		}
 		l.log("cannot end a session", err)

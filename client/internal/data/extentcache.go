@@ -2,13 +2,13 @@ package data
 
 import (
 	"cmp"
-	"container/list"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dfs"
+	"dfs/internal/order"
 )
 
 // Bounds of cached extents.
@@ -25,8 +25,8 @@ type ExtentCache struct {
 	Used atomic.Int64 // bytes
 
 	mu    sync.Mutex
-	max   int64     // bytes
-	order list.List // of *extentRange, the least recently used first
+	max   int64                    // bytes
+	order order.List[*extentRange] // the least recently used first
 }
 
 // FileExtents is the cached extents of a file, for one value of its Attr.Change.
@@ -43,7 +43,7 @@ type extentRange struct {
 	from  int64
 	since time.Time // the oldest extent was cached then
 	bytes int64     // that the cache has counted
-	place *list.Element
+	place *order.Place
 }
 
 // NewFile returns a file without cached extents.
@@ -176,7 +176,7 @@ func (c *ExtentCache) Bound(bytes int64) {
 // +checklocks:c.mu
 func (c *ExtentCache) evictLocked() {
 	for c.Used.Load() > c.max {
-		c.drop(c.order.Front().Value.(*extentRange))
+		c.drop(c.order.Oldest())
 	}
 }
 

@@ -44,7 +44,7 @@ func (l *Table) Detach() {
 	}
 	if l.life.Clock() < until {
 		l.on.Detaching()
-		l.former.keep(l.order)
+		l.former.keep(l.order.All())
 	}
 	l.Round++
 	for end := time.Now().Add(detachWait); l.anyPinned() && time.Now().Before(end); {

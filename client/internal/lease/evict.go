@@ -61,8 +61,10 @@ func (l *Table) LeastUsed() (old []dfs.Ino) {
 	if l.names > namesMax {
 		namesMax -= namesMax / evictShare
 	}
-	for e := l.order.Front(); e != nil && (len(old) < excess || l.names > namesMax); e = e.Next() {
-		n := e.Value.(*Entry)
+	for n := range l.order.All() {
+		if len(old) >= excess && l.names <= namesMax {
+			break
+		}
 		if l.names > namesMax && n.Idle() {
 			l.dropNames(n)
 		}

@@ -2,7 +2,7 @@ package lease
 
 import (
 	"cmp"
-	"container/list"
+	"iter"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -29,9 +29,9 @@ type former struct {
 }
 
 // keep adds cached inodes. Their leases must be valid: an expired one may have newer attributes than names.
-func (f *former) keep(cached *list.List) {
-	for e := cached.Front(); e != nil; e = e.Next() {
-		if n := e.Value.(*Entry); n.Cached && n.Idle() {
+func (f *former) keep(cached iter.Seq[*Entry]) {
+	for n := range cached {
+		if n.Cached && n.Idle() {
 			if i, has := f.places[n.Ino]; has {
 				f.order[i] = nil
 			}

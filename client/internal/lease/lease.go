@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"container/list"
 	"context"
 	"iter"
 	"maps"
@@ -12,6 +11,7 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/life"
+	"dfs/internal/order"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -53,7 +53,7 @@ type Table struct {
 	stamped   dfs.Time        // the latest time that a change in memory got
 	lateParts uint64          // counts leases that went back between two parts of a write
 	inodes    map[dfs.Ino]*Entry
-	order     *list.List         // of *Entry, the least recently used first
+	order     order.List[*Entry] // the least recently used first
 	names     int                // cached names of all folders
 	Evicted   []*metapb.Returned // evicted leases that the leader has not heard of
 	nameless  []dfs.Ino          // without a name, to be evicted
@@ -96,7 +96,7 @@ type Entry struct {
 	unlocked   bool        // when the lease became exclusive, no other client had locks or waited for one
 	Polled     bool        // see metapb.Lease
 	used       uint32      // leases.beats at the last use; of a stale folder, the requests for its changes
-	place      *list.Element
+	place      *order.Place
 
 	// What must end before the lease does.
 	Pins          int        // writes in progress
@@ -129,7 +129,7 @@ type Entry struct {
 
 // NewTable returns an empty table, which is not attached.
 func NewTable(lf *life.Life, on Events, seen Observer) *Table {
-	l := &Table{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int{}, Acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*Entry{}, order: list.New(), Evicting: wait.NewKick()}
+	l := &Table{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int{}, Acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*Entry{}, Evicting: wait.NewKick()}
 	l.clock.events = map[dfs.Ino]inodeEvents{}
 	l.clock.value.Store(1)
 	return l
