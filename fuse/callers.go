@@ -176,7 +176,10 @@ func (c *callers) expireLocked() {
 
 // SeesAllPrograms reports whether this process can look at each program that may use a mount: it is root, and in the first
 // pid namespace.
-func SeesAllPrograms() bool {
+func SeesAllPrograms() bool { return seesAll() }
+
+// seesAll is fuse.SeesAllPrograms.
+func seesAll() bool {
 	const first = "pid:[4026531836]" // PROC_PID_INIT_INO
 	namespace, err := os.Readlink("/proc/self/ns/pid")
 	return err == nil && namespace == first && procfs.IsOurs() && os.Geteuid() == 0

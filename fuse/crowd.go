@@ -18,7 +18,7 @@ type Crowd struct {
 
 // NewCrowd returns a value for Config.Crowd. registry takes the place of Config.Registerer, and may be nil.
 func NewCrowd(registry prometheus.Registerer) *Crowd {
-	return &Crowd{buffers: newRequestBuffers(spareReaders() + 2), metrics: newMetrics(registry)}
+	return &Crowd{buffers: newRequestBuffers(), metrics: newMetrics(registry)}
 }
 
 // dozeAfter is the time without a request after which the readers of a mount give up their threads.

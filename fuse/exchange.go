@@ -37,7 +37,9 @@ type requestBuffers struct {
 	more sync.Pool
 }
 
-func newRequestBuffers(kept int) *requestBuffers {
+// newRequestBuffers returns buffers for the readers of one mount, or of a crowd.
+func newRequestBuffers() *requestBuffers {
+	kept := spareReaders() + 2
 	p := &requestBuffers{kept: make(chan *requestBuffer, kept), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
 	for range kept {
 		p.put(newRequestBuffer())

@@ -101,6 +101,13 @@ func (s *readers) hasLeft() bool {
 	return s.left
 }
 
+// giveUp leaves the connection to the next process, before the first request.
+func (s *readers) giveUp() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left = true
+}
+
 // release replaces go-fuse's descriptor of the connection by one that holds nothing. go-fuse closes it when it is collected.
 func (s *readers) release() {
 	_ = unix.SetNonblock(s.device, false)

@@ -96,7 +96,7 @@ func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofu
 // process cannot see them all.
 func mayLeadToMount(name string) bool {
 	entries, err := os.ReadDir("/proc")
-	if err != nil || !SeesAllPrograms() {
+	if err != nil || !seesAll() {
 		return true
 	}
 	seen := map[string]bool{}

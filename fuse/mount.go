@@ -117,7 +117,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		if again && cfg.State.journal != nil {
 			client.Abandon(cfg.FS) // the next attempt needs the journal as it is, and the open files
-			fs.readers.left = true
+			fs.readers.giveUp()
 		}
 		if fs.readers.protocol != nil {
 			fs.readers.release()

@@ -29,7 +29,7 @@ type readers struct {
 	inbox    *inbox        // nil: the kernel can send requests again
 	backlog  [][]byte      // requests of earlier processes in the inbox
 	receipts *receipt.Book // nil: there is no journal
-	crowd    *Crowd        // nil: the readers never doze
+	dozes    bool          // idle readers give up their threads; buffers is shared with other mounts
 	muted    atomic.Bool   // the kernel gets no reply any more
 	all      sync.WaitGroup
 
@@ -82,11 +82,8 @@ const (
 // prepare comes before the first request.
 func (s *readers) prepare() {
 	s.spare = spareReaders()
-	switch {
-	case s.crowd != nil:
-		s.buffers = s.crowd.buffers
-	case s.inbox == nil:
-		s.buffers = newRequestBuffers(s.spare + 2)
+	if s.buffers == nil && s.inbox == nil {
+		s.buffers = newRequestBuffers()
 	}
 }
 
@@ -111,7 +108,7 @@ func (s *readers) serve() {
 		s.running++
 		s.all.Go(func() { s.work(request) })
 	}
-	if s.backlog = nil; s.crowd != nil {
+	if s.backlog = nil; s.dozes {
 		s.idle = time.AfterFunc(dozeAfter, s.lookIdle)
 	}
 	s.relieveLocked()

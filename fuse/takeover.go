@@ -122,7 +122,10 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 	if _, status := protocol.HandleRequest([][]byte{init}, [][]byte{make([]byte, stateTextMax)}); !status.Ok() {
 		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
-	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop, crowd: fs.crowd}
+	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop}
+	if fs.crowd != nil {
+		fs.readers.buffers, fs.readers.dozes = fs.crowd.buffers, true
+	}
 	if first && l.names != nil && !fs.resends(srv) {
 		l.word(headInbox).Store(1)
 	}
@@ -199,7 +202,7 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 		h := fs.newHandle(files[i], o.Flags)
 		h.walIndex, h.slot, h.dirty, h.unreported = o.Flags&flagWALIndex != 0, o.slot, o.Lost, o.Lost
 		if o.Flags&unix.O_ACCMODE != unix.O_RDONLY {
-			h.calls.parts = 1 // a call may be under way
+			h.calls.inherit()
 		}
 		fs.files[o.handle] = h
 		fs.openedBy[o.unique] = o.handle

@@ -314,8 +314,8 @@ const resent = 1 << 63
 
 // notification returns a message to the kernel without a body.
 func notification(code uint32) []byte {
-	msg := make([]byte, notifyHeaderLen) // struct fuse_out_header: length, code, unique 0
-	binary.NativeEndian.PutUint32(msg, notifyHeaderLen)
+	msg := make([]byte, outHeaderLen) // struct fuse_out_header: length, code, unique 0
+	binary.NativeEndian.PutUint32(msg, outHeaderLen)
 	binary.NativeEndian.PutUint32(msg[4:], code)
 	return msg
 }

@@ -71,6 +71,13 @@ func (c *writeCalls) arrive(p writePart) (continues bool, err error) {
 	return continues, nil
 }
 
+// inherit notes that a call may be under way whose first parts an earlier process has got.
+func (c *writeCalls) inherit() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.parts = 1
+}
+
 // sameCallLocked reports whether a thread may still be in the call of its last part.
 //
 // +checklocks:c.mu
