@@ -3,13 +3,12 @@ package fuse
 import (
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"dfs/client/journal"
+	"dfs/fuse/internal/device"
 )
 
 // Behind the log of names, the same file has further memory. So a supervisor of an older version keeps that too. The file is sparse.
@@ -47,15 +46,6 @@ func (t *TakeoverState) annex(at int64, bytes int) ([]byte, error) {
 	return mem, nil
 }
 
-// discard turns the whole pages in shared memory into zeros that take no memory.
-func discard(mem []byte) {
-	page := os.Getpagesize()
-	from := int(-uintptr(unsafe.Pointer(unsafe.SliceData(mem))) % uintptr(page))
-	if n := (len(mem) - from) / page * page; n > 0 {
-		_ = unix.Madvise(mem[from:from+n], unix.MADV_REMOVE)
-	}
-}
-
 // Journal returns the memory for client.Config.Journal. With it, a takeover loses no unsynced write and no lock. It
 // comes after KeepNames. Mount gives it to a client that has none.
 func (t *TakeoverState) Journal() (*journal.Journal, error) { return t.JournalFor(journal.DirtyMax) }
@@ -67,7 +57,7 @@ func (t *TakeoverState) JournalFor(dirtyBytes int64) (*journal.Journal, error) {
 		if err != nil {
 			return nil, err
 		}
-		t.journal = journal.New(mem, discard)
+		t.journal = journal.New(mem, device.Discard)
 		// Connections may still send from its buffers when the mount has ended.
 		runtime.AddCleanup(t.journal, func(mem []byte) { _ = unix.Munmap(mem) }, mem)
 	}

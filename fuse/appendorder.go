@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dfs/fuse/internal/caller"
 	"dfs/internal/wait"
 )
 
@@ -20,9 +21,9 @@ type appendOrder struct {
 	turn sync.Mutex // held while a part is written
 
 	mu      sync.Mutex
-	written []writePart // the last ones, in the order of the file
-	next    int64       // the offset behind the last of them
-	failed  time.Time   // when the part in front of next was not written wholly; zero: it was
+	written []caller.WritePart // the last ones, in the order of the file
+	next    int64              // the offset behind the last of them
+	failed  time.Time          // when the part in front of next was not written wholly; zero: it was
 	news    wait.News
 }
 
@@ -38,12 +39,12 @@ func (o *appendOrder) inherit(lengths map[uint64]int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, unique := range slices.Sorted(maps.Keys(lengths)) {
-		o.written = append(o.written, writePart{unique: unique, len: lengths[unique]})
+		o.written = append(o.written, caller.WritePart{Unique: unique, Len: lengths[unique]})
 	}
 }
 
 // inOrder writes a part. size returns the size of the file. write gets the length of the parts that have overtaken this one.
-func (o *appendOrder) inOrder(p writePart, size func() int64, write func(overtaken int64) (int, error)) (n int, err error) {
+func (o *appendOrder) inOrder(p caller.WritePart, size func() int64, write func(overtaken int64) (int, error)) (n int, err error) {
 	o.awaitEarlier(p, size())
 	o.turn.Lock()
 	defer o.turn.Unlock()
@@ -51,54 +52,54 @@ func (o *appendOrder) inOrder(p writePart, size func() int64, write func(overtak
 	if !skip {
 		n, err = write(overtaken)
 	}
-	if !errors.Is(err, errYields) {
+	if !errors.Is(err, caller.ErrYields) {
 		o.add(p, int64(n))
 	}
 	return n, err
 }
 
-func (o *appendOrder) awaitEarlier(p writePart, size int64) {
+func (o *appendOrder) awaitEarlier(p caller.WritePart, size int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if p.off > max(size, o.next) {
-		o.news.Until(&o.mu, earlierWait, func() bool { return p.off <= o.next })
+	if p.Off > max(size, o.next) {
+		o.news.Until(&o.mu, earlierWait, func() bool { return p.Off <= o.next })
 	}
 }
 
 // find returns the length of the written parts that belong behind p. skip says that the part before p has failed:
 // the program learns that its write ended there, so the file must end there too.
-func (o *appendOrder) find(p writePart) (overtaken int64, skip bool) {
+func (o *appendOrder) find(p caller.WritePart) (overtaken int64, skip bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, later := range o.written[o.placeLocked(p):] {
-		overtaken += later.len
+		overtaken += later.Len
 	}
-	return overtaken, p.off == o.next && time.Since(o.failed) < failedCall
+	return overtaken, p.Off == o.next && time.Since(o.failed) < failedCall
 }
 
 // placeLocked returns how many written parts belong in front of p.
 //
 // +checklocks:o.mu
-func (o *appendOrder) placeLocked(p writePart) int {
+func (o *appendOrder) placeLocked(p caller.WritePart) int {
 	i := len(o.written)
-	for i > 0 && o.written[i-1].unique > p.unique {
+	for i > 0 && o.written[i-1].Unique > p.Unique {
 		i--
 	}
 	return i
 }
 
 // add notes that n bytes of a part are written.
-func (o *appendOrder) add(p writePart, n int64) {
+func (o *appendOrder) add(p caller.WritePart, n int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	at := o.placeLocked(p)
 	if at == len(o.written) {
-		o.next, o.failed = p.off+p.len, time.Time{}
-		if n < p.len {
+		o.next, o.failed = p.Off+p.Len, time.Time{}
+		if n < p.Len {
 			o.failed = time.Now()
 		}
 	}
-	p.len = n
+	p.Len = n
 	if o.written = slices.Insert(o.written, at, p); len(o.written) > writtenMax {
 		o.written = slices.Delete(o.written, 0, writtenMax/4)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"dfs/fuse/internal/device"
 )
 
 // Connect mounts without serving: as root by mount(2), else by fusermount3. The file is the
@@ -65,7 +67,7 @@ func connectSelf(cfg Config) (*os.File, error) {
 		return nil, err
 	}
 	flags, rest := cfg.flags()
-	data := fmt.Sprintf("fd=%d,rootmode=40000,user_id=%d,group_id=%d,max_read=%d,default_permissions", f.Fd(), os.Geteuid(), os.Getegid(), writeBytes)
+	data := fmt.Sprintf("fd=%d,rootmode=40000,user_id=%d,group_id=%d,max_read=%d,default_permissions", f.Fd(), os.Geteuid(), os.Getegid(), device.WriteBytes)
 	if cfg.AllowOther {
 		data += ",allow_other"
 	}
@@ -90,7 +92,7 @@ func connectHelper(cfg Config) (*os.File, error) {
 	defer theirs.Close()
 	defer unix.Close(pair[0])
 	escape := strings.NewReplacer(`\`, `\\`, ",", `\,`)
-	opts := append([]string{"default_permissions", "subtype=dfs", "fsname=" + escape.Replace(cfg.source()), fmt.Sprintf("max_read=%d", writeBytes)}, cfg.Options...)
+	opts := append([]string{"default_permissions", "subtype=dfs", "fsname=" + escape.Replace(cfg.source()), fmt.Sprintf("max_read=%d", device.WriteBytes)}, cfg.Options...)
 	if cfg.AllowOther {
 		opts = append(opts, "allow_other")
 	}

@@ -1,107 +1,19 @@
 package fuse
 
 import (
-	"os"
-	"strconv"
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
+
+	"dfs/fuse/internal/device"
 )
 
 // Crowd is what the mounts of a process share if there are many: buffers for requests, and counters.
 // An idle mount of a crowd has no thread and no buffer.
 type Crowd struct {
-	buffers *requestBuffers
+	buffers *device.RequestBuffers
 	metrics *[opCount]opMetrics
 }
 
 // NewCrowd returns a value for Config.Crowd. registry takes the place of Config.Registerer, and may be nil.
 func NewCrowd(registry prometheus.Registerer) *Crowd {
-	return &Crowd{buffers: newRequestBuffers(), metrics: newMetrics(registry)}
-}
-
-// dozeAfter is the time without a request after which the readers of a mount give up their threads.
-const dozeAfter = 250 * time.Millisecond
-
-// lookIdle makes the readers doze if no request has come since its last call.
-func (s *readers) lookIdle() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.over:
-	case s.idleSeen != s.taken:
-		s.idleSeen = s.taken
-		s.idle.Reset(dozeAfter)
-	default:
-		s.dozing = true
-		callBack(s.device)
-	}
-}
-
-// callBack makes all reads of a connection fail with EAGAIN while there is no request, also those that wait already.
-// After a signal the kernel begins such a read again, and sees the flag. Go's runtime sends SIGURG itself at any time.
-func callBack(device int) {
-	_ = unix.SetNonblock(device, true)
-	threads, _ := os.ReadDir("/proc/self/task")
-	for _, t := range threads {
-		if id, err := strconv.Atoi(t.Name()); err == nil {
-			_ = unix.Tgkill(os.Getpid(), id, unix.SIGURG)
-		}
-	}
-}
-
-// doze is for a reader that has found no request. It reports whether that reader shall read again. The last one first waits
-// for a request, without a thread.
-func (s *readers) doze() (again bool) {
-	s.mu.Lock()
-	if s.over || s.reading > 1 {
-		s.reading--
-		s.mu.Unlock()
-		return false
-	}
-	// Go's poller has the connection only meanwhile: else each request would wake it.
-	fd, err := unix.FcntlInt(uintptr(s.device), unix.F_DUPFD_CLOEXEC, 0)
-	if err == nil {
-		s.polled = os.NewFile(uintptr(fd), "/dev/fuse")
-	}
-	polled := s.polled
-	s.mu.Unlock()
-	if err == nil {
-		if s.inbox != nil {
-			s.inbox.trim()
-		}
-		awaitReadable(polled)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.polled = nil; s.over {
-		s.reading--
-		return false
-	}
-	s.wakeLocked()
-	return true
-}
-
-// wakeLocked makes reads wait for a request again.
-//
-// +checklocks:s.mu
-func (s *readers) wakeLocked() {
-	s.dozing = false
-	_ = unix.SetNonblock(s.device, false)
-	if s.idle != nil {
-		s.idleSeen = s.taken
-		s.idle.Reset(dozeAfter)
-	}
-}
-
-// awaitReadable waits until a connection has a request or has ended, or until its deadline. It closes f.
-func awaitReadable(f *os.File) {
-	defer f.Close()
-	if conn, err := f.SyscallConn(); err == nil {
-		_ = conn.Read(func(fd uintptr) bool {
-			n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-			return n > 0 || err != nil
-		})
-	}
+	return &Crowd{buffers: device.NewRequestBuffers(), metrics: newMetrics(registry)}
 }

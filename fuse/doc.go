@@ -13,7 +13,7 @@
 //
 //	fileSystem.mu > fileHandle.dirtyMu
 //	lastKnown.mu > fileSystem.complainMu
-//	appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
+//	appendOrder.turn > appendOrder.mu, fuse/internal/caller.WriteCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 //

@@ -7,13 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dfs"
-	"dfs/client"
-	"dfs/internal/takers"
-	"dfs/internal/wait"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/client"
+	"dfs/fuse/internal/caller"
+	"dfs/fuse/internal/device"
+	"dfs/internal/takers"
+	"dfs/internal/wait"
 )
 
 // complainEvery is the time between two logs of the same kind of failure: when the cluster does not
@@ -44,7 +46,7 @@ type fileSystem struct {
 	stop     context.CancelFunc
 	watchers sync.WaitGroup // goroutines that end with base
 	waiting  waitingRequests
-	readers  readers // unused while go-fuse reads the requests
+	readers  device.Readers // unused while go-fuse reads the requests
 
 	mu         sync.RWMutex
 	nextHandle uint64
@@ -69,7 +71,7 @@ type fileSystem struct {
 	moved    movedFolders
 	failed   failedLookups
 	last     lastLookups
-	callers  callers
+	callers  caller.Finder
 	orders   orders
 	pushes   pushes
 	unopened unopened
@@ -128,7 +130,7 @@ func (fs *fileSystem) close() {
 	fs.stop()
 	fs.watchers.Wait()
 	fs.waiting.timers.Wait()
-	if fs.readers.hasLeft() {
+	if fs.readers.HasLeft() {
 		return // the files stay open, and the client has stopped
 	}
 	fs.unopened.trim(0)
@@ -177,7 +179,7 @@ type fileHandle struct {
 	dirty      bool // as the takeover state says
 	unreported bool // an earlier process has lost bytes, and no program has learnt of it
 
-	calls     writeCalls
+	calls     caller.WriteCalls
 	appends   appendOrder
 	rollbacks rollbacks
 }
@@ -185,8 +187,8 @@ type fileHandle struct {
 // newHandle returns the handle of a file with the flags of its open.
 func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
 	h := &fileHandle{File: f, direct: flags&unix.O_DIRECT != 0, slot: -1}
-	h.calls.closed = &fs.yielding
-	h.calls.probe = func() { fs.passLock(fs.base, fs.node(f.Ino())) }
+	h.calls.Closed = &fs.yielding
+	h.calls.Probe = func() { fs.passLock(fs.base, fs.node(f.Ino())) }
 	return h
 }
 
@@ -202,7 +204,7 @@ func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32)
 	fs.files[handle] = h
 	fs.mu.Unlock()
 	if fs.state != nil {
-		unique, _ := uniqueOf(in.Unique)
+		unique, _ := device.UniqueOf(in.Unique)
 		h.slot = fs.state.add(&openFile{handle: handle, unique: unique, Adopted: client.Adopted{Ino: f.Ino(), Flags: flags | fs.openFlags, Cred: fs.permitted(in)}})
 	}
 	return handle

@@ -1,18 +1,14 @@
 package fuse
 
 import (
-	"bytes"
-	"fmt"
-	"os"
 	"slices"
-	"strconv"
-
-	"dfs"
-	"dfs/internal/mountinfo"
-	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/fuse/internal/caller"
+	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
 )
 
 // The kernel checks permissions in a snapshot by the old modes, which stat(2) shows. The leader has more to check for a
@@ -49,7 +45,7 @@ func (fs *fileSystem) noteRemount(thread, uid uint32) {
 
 func (fs *fileSystem) honoursSetID(table []mountinfo.Mount) bool {
 	return slices.ContainsFunc(table, func(m mountinfo.Mount) bool {
-		return m.Device == fs.callers.device && !slices.Contains(m.Flags, "nosuid")
+		return m.Device == fs.callers.Device && !slices.Contains(m.Flags, "nosuid")
 	})
 }
 
@@ -58,8 +54,8 @@ func isGuarded(a *dfs.Attr) bool { return a.Flags&dfs.FlagGuarded != 0 }
 
 // user returns the caller for checks by the leader.
 func (fs *fileSystem) user(h *gofuse.InHeader) dfs.Cred {
-	if h.Uid == noID && fs.restrict&dfs.SquashRoot != 0 {
-		return nobody
+	if h.Uid == caller.NoID && fs.restrict&dfs.SquashRoot != 0 {
+		return caller.Nobody
 	}
 	return fs.restrict.Squash(fs.callerOf(h))
 }
@@ -67,7 +63,7 @@ func (fs *fileSystem) user(h *gofuse.InHeader) dfs.Cred {
 // lister is cred for a request about the names of a folder. The trash shows each user other entries.
 func (fs *fileSystem) lister(h *gofuse.InHeader, folder dfs.Ino) dfs.Cred {
 	c := fs.cred(h)
-	if folder.InTrash() && h.Uid == noID {
+	if folder.InTrash() && h.Uid == caller.NoID {
 		c.UID = fs.user(h).UID
 	}
 	return c
@@ -76,7 +72,7 @@ func (fs *fileSystem) lister(h *gofuse.InHeader, folder dfs.Ino) dfs.Cred {
 // mayEnter checks whether the caller may enter a guarded folder, and with list also list it.
 func (fs *fileSystem) mayEnter(r *request, h *gofuse.InHeader, folder dfs.Ino, list bool) (err error) {
 	cred := fs.user(h)
-	if cred.UID == 0 || fs.restrict&dfs.SquashRoot == 0 && readsAll(h.Pid) {
+	if cred.UID == 0 || fs.restrict&dfs.SquashRoot == 0 && caller.ReadsAll(h.Pid) {
 		return nil
 	}
 	if list {
@@ -96,18 +92,6 @@ func (fs *fileSystem) mayList(r *request, h *gofuse.InHeader, folder dfs.Ino) er
 	return fs.mayEnter(r, h, folder, true)
 }
 
-// readsAll reports whether a thread has a capability to read each file, as backup programs do.
-func readsAll(thread uint32) bool {
-	status, _ := procfs.Read(thread, "status") // without it there is none
-	has, _ := strconv.ParseUint(string(bytes.TrimSpace(procfs.Field(status, "CapEff"))), 16, 64)
-	if has&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) == 0 {
-		return false
-	}
-	its, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/user", thread))
-	ours, _ := os.Readlink("/proc/self/ns/user")
-	return err == nil && its == ours
-}
-
 // openToRun is set in the flags of an open for execve(2) (__FMODE_EXEC).
 const openToRun = 0x20
 
@@ -121,7 +105,7 @@ func (fs *fileSystem) mayRun(r *request, h *gofuse.InHeader, file dfs.Ino) error
 	}
 	// A remount or a bind mount may honour the bits.
 	table, _ := procfs.Read(h.Pid, "mountinfo")
-	ours := slices.DeleteFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool { return m.Device != fs.callers.device })
+	ours := slices.DeleteFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool { return m.Device != fs.callers.Device })
 	if len(ours) == 0 || slices.ContainsFunc(ours, func(m mountinfo.Mount) bool { return !slices.Contains(m.Flags, "nosuid") }) {
 		return dfs.EACCES
 	}

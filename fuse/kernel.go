@@ -11,11 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dfs"
-	"dfs/client"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/client"
+	"dfs/fuse/internal/device"
 )
 
 // kernelCache invalidates the kernel's caches. The kernel caches attributes, names and pages as long as the
@@ -98,7 +99,7 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 	case <-ctx.Done():
 		return
 	}
-	msg := notification(notifyInvalInode)
+	msg := device.Notification(notifyInvalInode)
 	msg = binary.NativeEndian.AppendUint64(msg, fs.node(ino))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(off))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(n))

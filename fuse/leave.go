@@ -2,7 +2,6 @@ package fuse
 
 import (
 	"context"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,8 +30,8 @@ func (s *Server) Yield(ctx context.Context) error {
 	}
 	if fs.state != nil {
 		fs.finishWrites(replaceTimeout)
-		fs.readers.stop(replaceTimeout)
-		defer func() { _ = unix.SetNonblock(fs.readers.device, false) }() // as each version expects the connection
+		fs.readers.Stop(replaceTimeout)
+		defer func() { _ = unix.SetNonblock(fs.readers.FD, false) }() // as each version expects the connection
 	}
 	err := fs.client.Sync(paused)
 	fs.markAllClean()
@@ -48,9 +47,9 @@ func (s *Server) Yield(ctx context.Context) error {
 func (s *Server) Leave(ctx context.Context) error {
 	fs := s.fs
 	fs.finishWrites(leaveWrites)
-	fs.readers.stop(leaveRequests)
+	fs.readers.Stop(leaveRequests)
 	err := fs.client.WriteBack(ctx)
-	fs.readers.muted.Store(true) // what ends from here on has not failed
+	fs.readers.Muted.Store(true) // what ends from here on has not failed
 	fs.markAllClean()
 	fs.state.journal.Freeze() // before requests are cancelled: the next process finishes them
 	fs.stop()
@@ -62,57 +61,7 @@ func (s *Server) Leave(ctx context.Context) error {
 // End stops serving a mount that is unmounted here, and lives on in another namespace. Its programs get errors as soon as
 // no process has the connection. The client goes on.
 func (s *Server) End() {
-	s.fs.readers.stop(leaveRequests)
+	s.fs.readers.Stop(leaveRequests)
 	s.fs.stop()
 	<-s.done
-}
-
-// stop lets no reader take another request. It waits a while for the replies to those that do not wait for another program.
-func (s *readers) stop(patience time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.over {
-		return
-	}
-	s.over, s.left = true, true
-	if s.polled != nil {
-		_ = s.polled.SetReadDeadline(time.Now())
-	}
-	callBack(s.device)
-	s.fewer.Until(&s.mu, patience, func() bool { return s.running == s.lingering })
-}
-
-// linger tells that a handler may wait for any time, until it calls the result.
-func (s *readers) linger() (done func()) {
-	count := func(n int) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.lingering += n
-		s.fewer.Wake()
-	}
-	count(1)
-	return func() { count(-1) }
-}
-
-// hasLeft reports whether the connection goes on without this process.
-func (s *readers) hasLeft() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.left
-}
-
-// giveUp leaves the connection to the next process, before the first request.
-func (s *readers) giveUp() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.left = true
-}
-
-// release replaces go-fuse's descriptor of the connection by one that holds nothing. go-fuse closes it when it is collected.
-func (s *readers) release() {
-	_ = unix.SetNonblock(s.device, false)
-	if null, err := unix.Open(os.DevNull, unix.O_RDWR|unix.O_CLOEXEC, 0); err == nil {
-		_ = unix.Dup3(null, s.device, unix.O_CLOEXEC)
-		unix.Close(null)
-	}
 }

@@ -69,7 +69,7 @@ func (fs *fileSystem) setLock(r *request, input *gofuse.LkIn, wait bool) gofuse.
 	lock.Mount = f.walIndex
 	var err error
 	if wait {
-		defer fs.readers.linger()()
+		defer fs.readers.Linger()()
 		err = f.WaitLock(r, lock, r.interrupt)
 	} else {
 		err = f.SetLock(r, lock, false)

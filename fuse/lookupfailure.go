@@ -1,19 +1,14 @@
 package fuse
 
 import (
-	"os"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"dfs/internal/mountinfo"
-	"dfs/internal/procfs"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"dfs/fuse/internal/caller"
 )
 
 // failedLookups is the lookups that have failed for a reason that says nothing about the name.
@@ -82,7 +77,7 @@ func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofu
 	switch {
 	case !failure && (status != gofuse.EINTR || spared):
 		return status
-	case !fs.places.has(e) && !mayLeadToMount(e.name):
+	case !fs.places.has(e) && !caller.MayLeadToMount(e.name):
 		return status
 	case !spared || fs.ino(e.folder).IsHidden(): // the kernel would not ask about a hidden folder again
 		return gofuse.Status(syscall.ENOMEM)
@@ -90,31 +85,4 @@ func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofu
 	fs.failed.add(r.pid, e, status)
 	fs.askAgain(e.folder, repeatsWithin)
 	return gofuse.EINTR
-}
-
-// mayLeadToMount reports whether a name is in the path of a mount point, in any mount namespace. It does so too if this
-// process cannot see them all.
-func mayLeadToMount(name string) bool {
-	entries, err := os.ReadDir("/proc")
-	if err != nil || !seesAll() {
-		return true
-	}
-	seen := map[string]bool{}
-	for _, e := range entries {
-		pid, err := strconv.ParseUint(e.Name(), 10, 32)
-		if err != nil {
-			continue
-		}
-		namespace, _ := os.Readlink("/proc/" + e.Name() + "/ns/mnt")
-		if namespace != "" && seen[namespace] {
-			continue
-		}
-		table, err := procfs.Read(uint32(pid), "mountinfo")
-		if seen[namespace] = err == nil; slices.ContainsFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool {
-			return strings.Contains(m.Point+"/", "/"+name+"/")
-		}) {
-			return true
-		}
-	}
-	return false
 }

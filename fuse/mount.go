@@ -15,18 +15,18 @@ import (
 	"syscall"
 	"time"
 
-	"dfs"
-	"dfs/client"
-	"dfs/internal/mountinfo"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/client"
+	"dfs/fuse/internal/device"
+	"dfs/internal/mountinfo"
 )
 
 // Parameters for the kernel.
 const (
-	writeBytes     = 1 << 20 // largest WRITE and READ request
 	backgroundMax  = 256     // read-ahead and O_DIRECT requests at once
 	readAheadBytes = 1 << 20 // of the mount's backing device
 	unmountTimeout = 10 * time.Second
@@ -117,27 +117,27 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		if again && cfg.State.journal != nil {
 			client.Abandon(cfg.FS) // the next attempt needs the journal as it is, and the open files
-			fs.readers.giveUp()
+			fs.readers.GiveUp()
 		}
-		if fs.readers.protocol != nil {
-			fs.readers.release()
+		if fs.readers.Protocol != nil {
+			fs.readers.Release()
 		}
 		fs.close()
 		return nil, err
 	}
 	s := &Server{fs: fs, fuse: srv, mountpoint: mountpoint, done: make(chan struct{})}
 	if m, err := mountinfo.At(mountpoint); m != nil {
-		fs.callers.device = m.Device
+		fs.callers.Device = m.Device
 		fs.holdUnmounts(&cfg, m.Device)
 	} else {
 		cfg.Logger.Warn("the mount table lacks this mount, so umount2(2) may return before everything is written back; umount(8) waits", "err", err)
 	}
 	go func() { // owned by the mount: it ends with it, and Wait waits for it
 		defer close(s.done)
-		fs.readers.serve()
-		if fs.readers.hasLeft() {
+		fs.readers.Serve()
+		if fs.readers.HasLeft() {
 			<-fs.base.Done() // recalls need the connection while the client writes back
-			fs.readers.release()
+			fs.readers.Release()
 		} else {
 			srv.Serve() // after the readers it finds the connection ended, and closes it
 		}
@@ -199,7 +199,7 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 	if err != nil {
 		return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
 	}
-	fs.readers.receipts = estate.Receipts()
+	fs.readers.Receipts = estate.Receipts()
 	fs.attached(srv, cfg.Device)
 	fs.noteProtocol(srv.KernelSettings())
 	if again {
@@ -248,7 +248,7 @@ func mountOptions(cfg Config) *gofuse.MountOptions {
 		AllowOther:    cfg.AllowOther,
 		Options:       append([]string{"default_permissions"}, cfg.Options...),
 		MaxBackground: backgroundMax,
-		MaxWrite:      writeBytes,
+		MaxWrite:      device.WriteBytes,
 		MaxReadAhead:  int(cmp.Or(cfg.ReadAhead, readAheadBytes)),
 		FsName:        cfg.Source,
 		Name:          "dfs",

@@ -24,7 +24,7 @@ func (r *request) Value(key any) any {
 
 // withReceipt calls fn with the request's receipt. A request does so once at most.
 func (r *request) withReceipt(fn func(*receipt.Receipt) error) error {
-	mine := r.fs.readers.receipts.Begin(r.unique)
+	mine := r.fs.readers.Receipts.Begin(r.unique)
 	if mine.State() == receipt.Unknown {
 		return errUnknown
 	}

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/caller"
 )
 
 // Bounds of the orders that wait for their second call.
@@ -78,7 +79,7 @@ func (fs *fileSystem) order(ctx context.Context, header *gofuse.InHeader, word s
 // asker returns the user whose rights the masters check, with all groups.
 func (fs *fileSystem) asker(header *gofuse.InHeader) dfs.Cred {
 	cred := fs.cred(header)
-	if cred.Checked || header.Uid == noID {
+	if cred.Checked || header.Uid == caller.NoID {
 		cred = fs.restrict.Squash(fs.callerOf(header))
 	}
 	return cred

@@ -9,9 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"dfs"
-
 	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/fuse/internal/device"
 )
 
 const panicking = "DFS_TEST_PANICKING"
@@ -42,8 +43,8 @@ func serveRequestThatPanics(t *testing.T) {
 		t.Fatal(err)
 	}
 	message := func(opcode uint32, unique, node uint64, body []byte) {
-		m := make([]byte, inHeaderLen, inHeaderLen+len(body))
-		binary.NativeEndian.PutUint32(m, uint32(inHeaderLen+len(body)))
+		m := make([]byte, device.InHeaderLen, device.InHeaderLen+len(body))
+		binary.NativeEndian.PutUint32(m, uint32(device.InHeaderLen+len(body)))
 		binary.NativeEndian.PutUint32(m[4:], opcode)
 		binary.NativeEndian.PutUint64(m[8:], unique)
 		binary.NativeEndian.PutUint64(m[16:], node)

@@ -13,6 +13,8 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/caller"
+	"dfs/fuse/internal/device"
 	"dfs/internal/activity"
 	"dfs/internal/procfs"
 	"dfs/internal/receipt"
@@ -30,7 +32,7 @@ type request struct {
 	changes     bool                            // something may be unwritten after it
 	folder      dfs.Ino                         // whose names it changes; 0: none
 	pid         uint32                          // the calling thread; 0 when it is in another pid namespace
-	uid         uint32                          // of the caller, or noID
+	uid         uint32                          // of the caller, or caller.NoID
 	unique      uint64                          // the kernel's number
 	receipt     atomic.Pointer[receipt.Receipt] // see Value
 	facts       activity.Operation
@@ -40,7 +42,7 @@ type request struct {
 
 // begin starts a request. The caller must end it.
 func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *request {
-	unmaskRoot(h)
+	device.UnmaskRoot(h)
 	if !fs.newRoot.known.Load() {
 		fs.newRoot.returned(h.Pid)
 	}
@@ -51,13 +53,13 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		fs.moved.endRun(h.Pid)
 		fs.last.end(h.Pid)
 	}
-	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, uid: h.Uid, unique: h.Unique &^ resent}
+	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, uid: h.Uid, unique: h.Unique &^ device.Resent}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)
 	}
 	r.facts = activity.Operation{Kind: r.op.name, Ino: fs.ino(h.NodeId), UID: h.Uid, PID: h.Pid, Began: time.Now()}
-	if h.Uid == noID && fs.client.Activity().Watched() {
-		r.facts.UID = fs.callers.recentUserOf(h.Pid)
+	if h.Uid == caller.NoID && fs.client.Activity().Watched() {
+		r.facts.UID = fs.callers.RecentUserOf(h.Pid)
 	}
 	r.Begin(fs.client.Activity().Begin(fs.base, &r.facts))
 	return r
@@ -82,7 +84,7 @@ func (r *request) end(status *gofuse.Status) {
 func (r *request) Done() <-chan struct{} {
 	r.watch.Do(func() {
 		if r.Err() == nil {
-			r.fs.readers.waits()
+			r.fs.readers.Waits()
 			r.fs.waiting.add(r)
 		}
 	})
@@ -194,7 +196,7 @@ func (r *request) status(err error) gofuse.Status {
 // cred returns the credentials of the program. The kernel has checked its permissions
 // (default_permissions). If the request names no user, it is nobody's: see callers.
 func (fs *fileSystem) cred(h *gofuse.InHeader) dfs.Cred {
-	if h.Uid == noID {
+	if h.Uid == caller.NoID {
 		return dfs.Cred{UID: dfs.Nobody, GID: dfs.Nobody, Checked: fs.restrict&dfs.SquashRoot == 0}
 	}
 	return fs.restrict.Squash(dfs.Cred{UID: h.Uid, GID: h.Gid, Checked: true})
@@ -204,7 +206,7 @@ func (fs *fileSystem) cred(h *gofuse.InHeader) dfs.Cred {
 // at trusted attributes. And where the masters would clear set-id bits of an open file, the mount does that: see killSetID.
 func (fs *fileSystem) permitted(h *gofuse.InHeader) dfs.Cred {
 	c := fs.cred(h)
-	if h.Uid == noID && c.Checked {
+	if h.Uid == caller.NoID && c.Checked {
 		c.UID = 0
 	}
 	return c
@@ -214,19 +216,19 @@ func (fs *fileSystem) permitted(h *gofuse.InHeader) dfs.Cred {
 func (fs *fileSystem) remover(h *gofuse.InHeader) dfs.Cred {
 	c := fs.cred(h)
 	switch {
-	case h.Uid != noID || !c.Checked:
+	case h.Uid != caller.NoID || !c.Checked:
 	case fs.ino(h.NodeId).IsHidden():
-		c.UID = fs.callers.rightsOf(h.Pid).UID
+		c.UID = fs.callers.RightsOf(h.Pid).UID
 	case fs.client.Rules()&dfs.RuleTrash != 0:
-		c.UID = fs.callers.userOf(h.Pid)
+		c.UID = fs.callers.UserOf(h.Pid)
 	}
 	return c
 }
 
 // callerOf returns the program with its groups, which no request names.
 func (fs *fileSystem) callerOf(h *gofuse.InHeader) dfs.Cred {
-	c := fs.callers.rightsOf(h.Pid)
-	if h.Uid != noID {
+	c := fs.callers.RightsOf(h.Pid)
+	if h.Uid != caller.NoID {
 		c.UID, c.GID = h.Uid, h.Gid
 	}
 	return c

@@ -5,11 +5,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"dfs"
+	"dfs/fuse/internal/caller"
 	"dfs/internal/procfs"
 	"dfs/internal/recent"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // shortNames is a fileSystem in which the hidden folders .snapshots and .trash give way to real entries.
@@ -88,7 +89,7 @@ func (s *shortNames) follow(cancel <-chan struct{}, h *gofuse.InHeader, node *ui
 // makeReal makes a folder with the permissions that the hidden one has shown. The kernel has checked the caller by those.
 func (s *shortNames) makeReal(r *request, h *gofuse.InHeader, folder dfs.Ino, name string) (dfs.Attr, error) {
 	cred := s.cred(h)
-	if h.Uid == noID && cred.Checked {
+	if h.Uid == caller.NoID && cred.Checked {
 		caller := s.callerOf(h)
 		cred.UID, cred.GID = caller.UID, caller.GID
 	}

@@ -3,10 +3,11 @@ package fuse
 import (
 	"slices"
 
-	"dfs"
-	"dfs/internal/procfs"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"dfs"
+	"dfs/fuse/internal/caller"
+	"dfs/internal/procfs"
 )
 
 // A program that makes one tree like another deletes what the source lacks, also in a .trash that it takes for its own.
@@ -68,7 +69,7 @@ type visit struct {
 // noteVisit reports false if there is no room for the note.
 func (s *shortNames) noteVisit(h *gofuse.InHeader) bool {
 	folder := s.ino(h.NodeId)
-	if !underShortName(h.NodeId) || folder.Real() != dfs.RootIno || folder.InTrash() || h.Uid != 0 && h.Uid != noID {
+	if !underShortName(h.NodeId) || folder.Real() != dfs.RootIno || folder.InTrash() || h.Uid != 0 && h.Uid != caller.NoID {
 		return true
 	}
 	return s.visits.Add(visit{procfs.ProcessOf(h.Pid), folder})

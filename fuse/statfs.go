@@ -10,7 +10,7 @@ import (
 // number of free inodes is how many files of one page fit.
 func (fs *fileSystem) StatFs(cancel <-chan struct{}, header *gofuse.InHeader, out *gofuse.StatfsOut) (status gofuse.Status) {
 	if fs.hold.isHold(header.Pid) {
-		defer fs.readers.linger()() // another process may take the mount over meanwhile
+		defer fs.readers.Linger()() // another process may take the mount over meanwhile
 		fs.holdUmount(cancel)
 		return gofuse.OK
 	}

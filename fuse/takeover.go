@@ -11,15 +11,15 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unsafe"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"dfs"
 	"dfs/client"
 	"dfs/client/journal"
+	"dfs/fuse/internal/device"
 	"dfs/internal/wait"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 )
 
 // A mount outlives the process that serves it, as long as a process has the descriptor of its
@@ -56,20 +56,18 @@ var (
 
 // Lengths of INIT and its reply. Before Linux 5.17 the body of INIT ends behind its first flags.
 const (
-	inHeaderLen  = int(unsafe.Sizeof(gofuse.InHeader{}))
-	outHeaderLen = 16
-	initBodyMin  = 16 // major, minor, max_readahead, flags
+	initBodyMin = 16 // major, minor, max_readahead, flags
 )
 
 // attachTo makes go-fuse serve the connection device.
-func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.MountOptions) (*gofuse.Server, error) {
+func attachTo(fs *fileSystem, conn *os.File, l *TakeoverState, opts *gofuse.MountOptions) (*gofuse.Server, error) {
 	first := !l.Mounted()
-	if err := unix.SetNonblock(int(device.Fd()), false); err != nil { // the last process may have dozed
+	if err := unix.SetNonblock(int(conn.Fd()), false); err != nil { // the last process may have dozed
 		return nil, err
 	}
 	if first {
-		buf := make([]byte, writeBytes+8192)
-		n, err := unix.Read(int(device.Fd()), buf)
+		buf := make([]byte, device.WriteBytes+8192)
+		n, err := unix.Read(int(conn.Fd()), buf)
 		if err != nil {
 			return nil, fmt.Errorf("the kernel's first message: %w", err)
 		}
@@ -78,7 +76,7 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 		}
 	}
 	init := l.text(stateInit)
-	if len(init) < inHeaderLen+initBodyMin {
+	if len(init) < device.InHeaderLen+initBodyMin {
 		return nil, fmt.Errorf("the kernel's first message has %d bytes, too few to tell its version", len(init))
 	}
 	agreed := l.text(stateReply)
@@ -110,7 +108,7 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 		if err := l.setText(stateReply, reply); err != nil {
 			return nil, err
 		}
-		if _, err := unix.Write(int(device.Fd()), reply); err != nil {
+		if _, err := unix.Write(int(conn.Fd()), reply); err != nil {
 			return nil, fmt.Errorf("reply to the kernel's first message: %w", err)
 		}
 		l.word(headRoot).Store(uint64(fs.root))
@@ -122,21 +120,21 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 	if _, status := protocol.HandleRequest([][]byte{init}, [][]byte{make([]byte, stateTextMax)}); !status.Ok() {
 		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
-	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop}
+	fs.readers = device.Readers{FD: pair[0], Protocol: protocol, Logger: fs.logger, Ended: fs.stop}
 	if fs.crowd != nil {
-		fs.readers.buffers, fs.readers.dozes = fs.crowd.buffers, true
+		fs.readers.Buffers, fs.readers.Dozes = fs.crowd.buffers, true
 	}
 	if first && l.names != nil && !fs.resends(srv) {
 		l.word(headInbox).Store(1)
 	}
 	if l.word(headInbox).Load() != 0 {
-		if l.inbox, err = l.annex(inboxAt, inboxBytes); err != nil {
+		if l.inbox, err = l.annex(inboxAt, device.InboxBytes); err != nil {
 			return nil, err
 		}
-		fs.readers.inbox, fs.readers.backlog = openInbox(l.inbox)
+		fs.readers.Inbox, fs.readers.Backlog = device.OpenInbox(l.inbox)
 	}
-	fs.readers.prepare()
-	return srv, unix.Dup3(int(device.Fd()), pair[0], unix.O_CLOEXEC)
+	fs.readers.Prepare()
+	return srv, unix.Dup3(int(conn.Fd()), pair[0], unix.O_CLOEXEC)
 }
 
 // resends reports whether the kernel can send requests again.
@@ -147,7 +145,7 @@ func (fs *fileSystem) resends(srv *gofuse.Server) bool {
 // agreeOn removes the flags from the kernel's INIT that the first process has not agreed on.
 func agreeOn(init, agreed []byte) {
 	// Both bodies begin: major, minor, max_readahead, flags.
-	in, out := init[inHeaderLen:], agreed[outHeaderLen:]
+	in, out := init[device.InHeaderLen:], agreed[device.OutHeaderLen:]
 	put := func(off int, v uint32) { binary.NativeEndian.PutUint32(in[off:], v) }
 	get := func(b []byte, off int) uint32 { return binary.NativeEndian.Uint32(b[off:]) }
 	const initExt = 1 << 30 // FUSE_INIT_EXT: flags2 counts
@@ -169,7 +167,7 @@ func (fs *fileSystem) openEstate(ctx context.Context) (*client.Estate, error) {
 	heir := client.Heir{
 		Journal:  fs.state.journal,
 		Sessions: fs.state.otherSessions(fs.client.Stats().Session), Pending: fs.state.pending(),
-		Writing: func(handle uint64) func() bool { return fs.file(handle).calls.goesOn },
+		Writing: func(handle uint64) func() bool { return fs.file(handle).calls.GoesOn },
 	}
 	if j := fs.state.journal; j != nil && !slices.Contains(heir.Sessions, dfs.SessionID(j.Get(journal.Session))) {
 		j.Reset() // an older version has served the mount since, without the journal
@@ -202,7 +200,7 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 		h := fs.newHandle(files[i], o.Flags)
 		h.walIndex, h.slot, h.dirty, h.unreported = o.Flags&flagWALIndex != 0, o.slot, o.Lost, o.Lost
 		if o.Flags&unix.O_ACCMODE != unix.O_RDONLY {
-			h.calls.inherit()
+			h.calls.Inherit()
 		}
 		fs.files[o.handle] = h
 		fs.openedBy[o.unique] = o.handle
@@ -214,7 +212,7 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 // been adopted.
 func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, files []*client.File, estate *client.Estate) error {
 	srv := fs.kernel.server
-	if fs.readers.inbox == nil && !fs.resends(srv) {
+	if fs.readers.Inbox == nil && !fs.resends(srv) {
 		return errOld
 	}
 	fs.newRoot.known.Store(true)
@@ -263,8 +261,8 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 		h.dirtyMu.Unlock()
 	}
 	fs.cleaning.Wake()
-	if in := fs.readers.inbox; in != nil {
-		fs.readers.backlog = in.unanswered(fs.readers.device, fs.readers.backlog)
+	if in := fs.readers.Inbox; in != nil {
+		fs.readers.Backlog = in.Unanswered(fs.readers.FD, fs.readers.Backlog)
 		return nil
 	}
 	return fs.resend()
@@ -322,7 +320,7 @@ const forgetPagesWait = 50 * time.Millisecond
 func (fs *fileSystem) resend() error {
 	fs.kernel.mu.Lock()
 	defer fs.kernel.mu.Unlock()
-	_, err := fs.kernel.device.Write(notification(notifyResend))
+	_, err := fs.kernel.device.Write(device.Notification(notifyResend))
 	if err != nil && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("the kernel does not send unanswered requests again: %w", err)
 	}
@@ -409,7 +407,7 @@ func (fs *fileSystem) markAllClean() bool {
 // dropResent closes the file that the dead process has opened for the same request, if the kernel
 // does not know it.
 func (fs *fileSystem) dropResent(h *gofuse.InHeader) {
-	first, again := uniqueOf(h.Unique)
+	first, again := device.UniqueOf(h.Unique)
 	if !again {
 		return
 	}

@@ -9,6 +9,8 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"dfs/fuse/internal/device"
 )
 
 // kernel is how a version of Linux begins a connection.
@@ -46,11 +48,11 @@ var kernels = []kernel{
 // init is the first message of the connection.
 func (k kernel) init() []byte {
 	const opInit = 26
-	msg := make([]byte, inHeaderLen+k.body)
+	msg := make([]byte, device.InHeaderLen+k.body)
 	binary.NativeEndian.PutUint32(msg, uint32(len(msg)))
 	binary.NativeEndian.PutUint32(msg[4:], opInit)
 	binary.NativeEndian.PutUint64(msg[8:], 2)
-	body := msg[inHeaderLen:]
+	body := msg[device.InHeaderLen:]
 	for i, v := range []uint32{7, k.minor, 128 << 10, uint32(k.flags), uint32(k.flags >> 32)} {
 		if 4*i < len(body) {
 			binary.NativeEndian.PutUint32(body[4*i:], v)
@@ -86,11 +88,11 @@ func TestEveryKernelsFirstMessageIsAnswered(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			device, other := connect(t)
+			conn, other := connect(t)
 			if _, err := unix.Write(other, k.init()); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := attachTo(testFS(t), device, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)})); err != nil {
+			if _, err := attachTo(testFS(t), conn, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)})); err != nil {
 				t.Fatalf("the mount is not served: %v", err)
 			}
 			reply := make([]byte, 4096)
@@ -98,10 +100,10 @@ func TestEveryKernelsFirstMessageIsAnswered(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if status := int32(binary.NativeEndian.Uint32(reply[4:])); status != 0 || n != outHeaderLen+64 {
+			if status := int32(binary.NativeEndian.Uint32(reply[4:])); status != 0 || n != device.OutHeaderLen+64 {
 				t.Fatalf("the answer has status %d and %d bytes", status, n)
 			}
-			body := reply[outHeaderLen:]
+			body := reply[device.OutHeaderLen:]
 			word := func(i int) uint32 { return binary.NativeEndian.Uint32(body[4*i:]) }
 			if major, minor := word(0), word(1); major != 7 || minor > k.minor {
 				t.Errorf("it speaks 7.%d and is answered in %d.%d", k.minor, major, minor)
@@ -118,7 +120,7 @@ func TestEveryKernelsFirstMessageIsAnswered(t *testing.T) {
 
 			// The process that serves the mount dies, and another one begins with what this one has left.
 			fs := testFS(t)
-			again, err := attachTo(fs, device, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)}))
+			again, err := attachTo(fs, conn, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)}))
 			if err != nil {
 				t.Fatalf("the next process cannot serve the mount: %v", err)
 			}
@@ -142,11 +144,11 @@ func TestMessageThatIsCutShortIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	device, other := connect(t)
-	if _, err := unix.Write(other, kernels[0].init()[:inHeaderLen+initBodyMin-1]); err != nil {
+	conn, other := connect(t)
+	if _, err := unix.Write(other, kernels[0].init()[:device.InHeaderLen+initBodyMin-1]); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := attachTo(testFS(t), device, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)})); err == nil {
+	if _, err := attachTo(testFS(t), conn, l, mountOptions(Config{Logger: slog.New(slog.DiscardHandler)})); err == nil {
 		t.Error("a message without the kernel's flags is taken for one")
 	}
 }

@@ -1,18 +1,18 @@
 package fuse
 
 import (
-	"encoding/binary"
 	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
 	"unsafe"
 
+	"golang.org/x/sys/unix"
+
 	"dfs"
 	"dfs/client"
 	"dfs/client/journal"
-
-	"golang.org/x/sys/unix"
+	"dfs/fuse/internal/device"
 )
 
 // TakeoverState is memory from which the next process resumes a mount when this one dies. The
@@ -301,21 +301,5 @@ func (t *TakeoverState) takeRemembered(fn func(node uint64)) {
 			fn(w.Swap(0))
 		}
 	})
-	discard(t.mem[stateNodes:])
-}
-
-// uniqueOf returns the number of a request without the mark that the kernel has sent it before.
-func uniqueOf(unique uint64) (first uint64, again bool) {
-	return unique &^ resent, unique&resent != 0
-}
-
-// resent is that mark (FUSE_UNIQUE_RESEND).
-const resent = 1 << 63
-
-// notification returns a message to the kernel without a body.
-func notification(code uint32) []byte {
-	msg := make([]byte, outHeaderLen) // struct fuse_out_header: length, code, unique 0
-	binary.NativeEndian.PutUint32(msg, outHeaderLen)
-	binary.NativeEndian.PutUint32(msg[4:], code)
-	return msg
+	device.Discard(t.mem[stateNodes:])
 }

@@ -134,7 +134,7 @@ func (fs *fileSystem) guard() {
 	if h.ustat == nil || h.none.Load() || h.on.Load() || !fs.client.Unwritten() {
 		return
 	}
-	fs.readers.waits()
+	fs.readers.Waits()
 	h.begin(fs.base)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/device"
 )
 
 // unopenedMax is how many files keep their extents and their read-ahead between two reads.
@@ -54,7 +55,7 @@ func (u *unopened) use(ctx context.Context, c *client.FS, ino dfs.Ino) (*unopene
 		return nil, err
 	}
 	f = &unopenedFile{File: file}
-	if f.users.Add(1); file.KnownSize() > writeBytes { // the kernel reads a smaller one in a few requests
+	if f.users.Add(1); file.KnownSize() > device.WriteBytes { // the kernel reads a smaller one in a few requests
 		u.keep(f)
 	}
 	return f, nil

@@ -13,6 +13,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"dfs/fuse/internal/device"
 	"dfs/internal/procfs"
 	"dfs/internal/wait"
 )
@@ -30,9 +31,9 @@ const (
 type vacancy struct {
 	device  int
 	timeout time.Duration
-	errno   unix.Errno // after that time
-	inbox   *inbox     // nil: the kernel sends requests again
-	buffer  *requestBuffer
+	errno   unix.Errno    // after that time
+	inbox   *device.Inbox // nil: the kernel sends requests again
+	buffer  *device.RequestBuffer
 	held    map[uint64]*heldRequest // by the kernel's number
 }
 
@@ -44,35 +45,35 @@ type heldRequest struct {
 
 // BoundCalls fails the calls on a mount that wait for timeout (0: a minute) or get a signal, until ctx or the connection
 // ends. It is for a process that cannot take the mount over yet, and must have returned before Mount.
-func (t *TakeoverState) BoundCalls(ctx context.Context, device *os.File, timeout time.Duration) error {
+func (t *TakeoverState) BoundCalls(ctx context.Context, conn *os.File, timeout time.Duration) error {
 	if !t.Mounted() || !wait.For(ctx, vacancyAfter) {
 		return nil
 	}
-	return (&vacancy{timeout: cmp.Or(timeout, vacancyTimeout), errno: unix.ETIMEDOUT}).run(ctx, t, device)
+	return (&vacancy{timeout: cmp.Or(timeout, vacancyTimeout), errno: unix.ETIMEDOUT}).run(ctx, t, conn)
 }
 
 // RefuseCalls is BoundCalls for a mount whose certificate is revoked: all calls fail with EACCES.
-func (t *TakeoverState) RefuseCalls(ctx context.Context, device *os.File) error {
-	return (&vacancy{errno: unix.EACCES}).run(ctx, t, device)
+func (t *TakeoverState) RefuseCalls(ctx context.Context, conn *os.File) error {
+	return (&vacancy{errno: unix.EACCES}).run(ctx, t, conn)
 }
 
-func (v *vacancy) run(ctx context.Context, t *TakeoverState, device *os.File) error {
-	v.device, v.held = int(device.Fd()), map[uint64]*heldRequest{}
+func (v *vacancy) run(ctx context.Context, t *TakeoverState, conn *os.File) error {
+	v.device, v.held = int(conn.Fd()), map[uint64]*heldRequest{}
 	err := unix.SetNonblock(v.device, true) // attachTo undoes it
 	switch {
 	case err != nil:
 	case t.word(headInbox).Load() == 0:
-		v.buffer = new(requestBuffer)
-		_, err = unix.Write(v.device, notification(notifyResend))
+		v.buffer = new(device.RequestBuffer)
+		_, err = unix.Write(v.device, device.Notification(notifyResend))
 	default:
-		mem, err := t.annex(inboxAt, inboxBytes)
+		mem, err := t.annex(inboxAt, device.InboxBytes)
 		if err != nil {
 			return err
 		}
 		defer unix.Munmap(mem)
 		var left [][]byte
-		v.inbox, left = openInbox(mem)
-		for _, request := range v.inbox.unanswered(v.device, left) {
+		v.inbox, left = device.OpenInbox(mem)
+		for _, request := range v.inbox.Unanswered(v.device, left) {
 			v.hold(request)
 		}
 	}
@@ -88,13 +89,13 @@ func (v *vacancy) run(ctx context.Context, t *TakeoverState, device *os.File) er
 
 // receive reads the requests that are there. Those for which an inbox might lack room stay with the kernel.
 func (v *vacancy) receive() (err error) {
-	for err == nil && (v.inbox == nil || len(v.held) < largeSlots) {
+	for err == nil && (v.inbox == nil || len(v.held) < device.LargeSlots) {
 		var request []byte
 		if v.inbox != nil {
-			request, err = v.inbox.receive(v.device)
+			request, err = v.inbox.Receive(v.device)
 		} else {
 			request = v.buffer[:]
-			_, err = readRequest(v.device, request)
+			_, err = device.ReadRequest(v.device, request)
 		}
 		if err == nil {
 			v.hold(request)
@@ -108,17 +109,17 @@ func (v *vacancy) receive() (err error) {
 
 func (v *vacancy) hold(request []byte) {
 	h := (*gofuse.InHeader)(unsafe.Pointer(&request[0]))
-	if wantsReply(request) {
+	if device.WantsReply(request) {
 		v.held[h.Unique] = &heldRequest{pid: h.Pid, code: h.Opcode, came: time.Now(), slot: request}
 		return
 	}
-	if h.Opcode == codeInterrupt {
-		if r := v.held[binary.NativeEndian.Uint64(request[inHeaderLen:])]; r != nil {
+	if h.Opcode == device.CodeInterrupt {
+		if r := v.held[binary.NativeEndian.Uint64(request[device.InHeaderLen:])]; r != nil {
 			r.signalCame = time.Now()
 		}
 	}
 	if v.inbox != nil {
-		v.inbox.free(request)
+		v.inbox.Free(request)
 	}
 }
 
@@ -126,13 +127,13 @@ func (v *vacancy) hold(request []byte) {
 func (v *vacancy) failDue() {
 	for unique, r := range v.held {
 		switch {
-		case r.code == codeRelease || r.code == codeReleaseDir: // no program waits, and the takeover has to close the file
+		case r.code == device.CodeRelease || r.code == device.CodeReleaseDir: // no program waits, and the takeover has to close the file
 		case time.Since(r.came) >= v.timeout:
 			v.fail(unique, v.errno)
-		case r.code == codeFlush && procfs.WithoutProgram(r.pid):
+		case r.code == device.CodeFlush && procfs.WithoutProgram(r.pid):
 			v.fail(unique, unix.EINTR)
 		case r.signalCame.IsZero() || time.Since(r.signalCame) < procfs.GraceAfterSignal(r.pid):
-		case unique&resent != 0: // it may have had its effect, and programs repeat a call after EINTR
+		case unique&device.Resent != 0: // it may have had its effect, and programs repeat a call after EINTR
 			v.fail(unique, unix.EIO)
 		default:
 			v.fail(unique, unix.EINTR)
@@ -144,10 +145,10 @@ func (v *vacancy) fail(unique uint64, errno unix.Errno) {
 	r := v.held[unique]
 	delete(v.held, unique)
 	if v.inbox != nil {
-		defer v.inbox.free(r.slot)
-		unique &^= resent // the kernel has not set that mark
+		defer v.inbox.Free(r.slot)
+		unique &^= device.Resent // the kernel has not set that mark
 	}
-	reply := notification(-uint32(errno))
-	binary.NativeEndian.PutUint64(reply[uniqueAt:], unique)
+	reply := device.Notification(-uint32(errno))
+	binary.NativeEndian.PutUint64(reply[device.UniqueAt:], unique)
 	_, _ = unix.Write(v.device, reply) // it fails only if nobody waits any more
 }

@@ -2,15 +2,15 @@ package fuse
 
 import (
 	"errors"
-	"math"
-
-	"dfs"
-	"dfs/client"
-	"dfs/internal/procfs"
-	"dfs/internal/receipt"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/client"
+	"dfs/fuse/internal/caller"
+	"dfs/fuse/internal/device"
+	"dfs/internal/receipt"
 )
 
 // Write passes bytes to the client, which copies them before it returns: data is the reader's buffer,
@@ -42,8 +42,8 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	} else {
 		n, err = fs.writePart(r, h, input, data)
 	}
-	if errors.Is(err, errYields) {
-		defer fs.readers.linger()()
+	if errors.Is(err, caller.ErrYields) {
+		defer fs.readers.Linger()()
 		<-fs.base.Done() // the kernel sends the request again to the next process
 	}
 	if n > 0 {
@@ -75,52 +75,34 @@ func (fs *fileSystem) writeRest(r *request, h *fileHandle, input gofuse.WriteIn,
 	return done, nil
 }
 
-// writePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them
+// caller.WritePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them
 // after the open.
 func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) (n int, err error) {
 	w := client.WriteOptions{
 		Append:   input.Flags&unix.O_APPEND != 0,
 		Direct:   input.Flags&unix.O_DIRECT != 0 || h.direct,
 		KillSuid: input.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 || fs.restrict&dfs.SquashRoot != 0,
-		GoesOn:   h.calls.goesOn,
+		GoesOn:   h.calls.GoesOn,
 	}
 	w.Sync = w.Direct && input.Flags&unix.O_DSYNC != 0 // after other writes the kernel sends FSYNC
-	unique, _ := uniqueOf(input.Unique)
-	p := writePart{unique: unique, thread: input.Pid, off: int64(input.Offset), len: int64(len(data)), unordered: w.Append && w.Direct}
-	w.Length = p.callLength
+	unique, _ := device.UniqueOf(input.Unique)
+	p := caller.WritePart{Unique: unique, Thread: input.Pid, Off: int64(input.Offset), Len: int64(len(data)), Unordered: w.Append && w.Direct}
+	w.Length = p.CallLength
 	write := func(overtaken int64) (int, error) {
-		continues, err := h.calls.arrive(p)
+		continues, err := h.calls.Arrive(p)
 		if err != nil {
 			return 0, err
 		}
 		w.Begins, w.Overtaken = !continues, overtaken
-		return h.WriteWith(r, data, p.off, w)
+		return h.WriteWith(r, data, p.Off, w)
 	}
-	if p.unordered {
+	if p.Unordered {
 		n, err = h.appends.inOrder(p, h.KnownSize, write)
 	} else {
 		n, err = write(0)
 	}
 	if w.Direct && n < len(data) {
-		h.rollbacks.expect(p.thread)
+		h.rollbacks.expect(p.Thread)
 	}
 	return n, err
-}
-
-// writePart is one request of a system call that writes.
-type writePart struct {
-	unique    uint64 // grows from part to part
-	thread    uint32
-	off, len  int64 // in an append, off counts from the end of the file that the kernel knows
-	unordered bool  // the kernel may have sent other parts of the call at the same time
-}
-
-// callLength returns the bytes of the call that begins with the part; 0 if /proc does not show them. In a 32-bit program these
-// numbers are of calls that write nothing.
-func (p writePart) callLength() int64 {
-	call, args := procfs.Call(p.thread)
-	if call == unix.SYS_WRITE || call == unix.SYS_PWRITE64 && args[3] == uint64(p.off) {
-		return int64(min(args[2], math.MaxInt32))
-	}
-	return 0
 }

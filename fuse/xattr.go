@@ -10,13 +10,13 @@ import (
 	"strings"
 	"sync"
 
-	"dfs/client/diskcache"
-	"dfs/internal/procfs"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/client/diskcache"
+	"dfs/fuse/internal/caller"
+	"dfs/internal/procfs"
 )
 
 // isACL reports whether the kernel applies the attribute, and caches it.
@@ -38,7 +38,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	if name == dfs.XattrFlush {
 		return 0, r.status(fs.client.FlushInode(r, ino))
 	}
-	if name == procfs.XattrNeeded && header.Uid == noID {
+	if name == procfs.XattrNeeded && header.Uid == caller.NoID {
 		return 0, gofuse.OK
 	}
 	if name == dfs.XattrWriteBack {
@@ -110,7 +110,7 @@ func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, header *gofuse.InHeader,
 		return 0, r.status(err)
 	}
 	trusted := func(name string) bool { return strings.HasPrefix(name, dfs.XattrTrusted) }
-	if header.Uid == noID && slices.ContainsFunc(names, trusted) && fs.callerOf(header).UID != 0 { // the kernel filters no list
+	if header.Uid == caller.NoID && slices.ContainsFunc(names, trusted) && fs.callerOf(header).UID != 0 { // the kernel filters no list
 		names = slices.DeleteFunc(names, trusted)
 	}
 	var list []byte

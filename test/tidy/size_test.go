@@ -17,7 +17,7 @@ var largePackages = map[string]int{
 	"client":      11_400,
 	"cmd/dfs":     13_200,
 	"meta/server": 9_500,
-	"fuse":        8_200,
+	"fuse":        7_400,
 }
 
 func TestPackagesStaySmall(t *testing.T) {

@@ -1,4 +1,4 @@
-package fuse
+package caller
 
 import (
 	"reflect"
@@ -25,7 +25,7 @@ func TestCallerIsReadFromItsStatus(t *testing.T) {
 	if mapped, ok := through(user, mountinfo.IDMap{}); ok || mapped.UID != dfs.Nobody {
 		t.Errorf("through a map that the kernel does not show: %+v, %v", mapped, ok)
 	}
-	if unseen := new(callers).rightsOf(0); unseen.UID != dfs.Nobody {
+	if unseen := new(Finder).RightsOf(0); unseen.UID != dfs.Nobody {
 		t.Errorf("a thread of another pid namespace: %+v", unseen)
 	}
 }

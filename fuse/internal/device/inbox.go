@@ -1,9 +1,10 @@
-package fuse
+package device
 
 import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,11 +15,11 @@ import (
 	"dfs"
 )
 
-// inbox has the requests without a reply, for the next process of the mount. Before Linux 6.9 the kernel sends no request
+// Inbox has the requests without a reply, for the next process of the mount. Before Linux 6.9 the kernel sends no request
 // twice, so it must read them into memory that outlives this process. Newer kernels need no inbox.
 //
 // A slot is in use while its first word, the length of the request, is not 0.
-type inbox struct {
+type Inbox struct {
 	mem   []byte
 	again map[uint64]bool // requests of earlier processes, by the kernel's number; it does not change while readers run
 
@@ -34,23 +35,24 @@ type tray struct {
 	warm, cold      []int          // free slots: this process has touched their pages, or not
 }
 
+// The layout of an inbox.
 const (
 	inboxHead  = 64 << 10
-	largeBytes = len(requestBuffer{})
-	largeSlots = 1024
+	largeBytes = len(RequestBuffer{})
+	LargeSlots = 1024
 	smallBytes = 2 * dfs.PageBytes
 	smallSlots = 16 << 10
-	inboxBytes = inboxHead + largeSlots*largeBytes + smallSlots*smallBytes
+	InboxBytes = inboxHead + LargeSlots*largeBytes + smallSlots*smallBytes
 
 	large, small = 0, 1
 )
 
-// openInbox returns the inbox in mem, with the slots that earlier processes have left.
-func openInbox(mem []byte) (in *inbox, left [][]byte) {
-	in = &inbox{mem: mem, again: map[uint64]bool{}}
+// OpenInbox returns the inbox in mem, with the slots that earlier processes have left.
+func OpenInbox(mem []byte) (in *Inbox, left [][]byte) {
+	in = &Inbox{mem: mem, again: map[uint64]bool{}}
 	in.freed.L = &in.mu
-	in.trays[large] = tray{at: inboxHead, size: largeBytes, slots: largeSlots}
-	in.trays[small] = tray{at: inboxHead + largeSlots*largeBytes, size: smallBytes, slots: smallSlots}
+	in.trays[large] = tray{at: inboxHead, size: largeBytes, slots: LargeSlots}
+	in.trays[small] = tray{at: inboxHead + LargeSlots*largeBytes, size: smallBytes, slots: smallSlots}
 	for i := range in.trays {
 		t := &in.trays[i]
 		t.used = (*atomic.Uint64)(unsafe.Pointer(&mem[8*i]))
@@ -65,12 +67,12 @@ func openInbox(mem []byte) (in *inbox, left [][]byte) {
 	return in, left
 }
 
-func (in *inbox) slot(t *tray, n int) []byte { return in.mem[t.at+n*t.size:][:t.size:t.size] }
+func (in *Inbox) slot(t *tray, n int) []byte { return in.mem[t.at+n*t.size:][:t.size:t.size] }
 
 func lengthOf(slot []byte) *atomic.Uint32 { return (*atomic.Uint32)(unsafe.Pointer(&slot[0])) }
 
 // take returns a free slot. It waits for a large one, and returns nil if there is no small one.
-func (in *inbox) take(size int) []byte {
+func (in *Inbox) take(size int) []byte {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	t := &in.trays[size]
@@ -95,8 +97,8 @@ func (in *inbox) take(size int) []byte {
 	return slot
 }
 
-// free ends the use of a slot.
-func (in *inbox) free(slot []byte) {
+// Free ends the use of a slot.
+func (in *Inbox) Free(slot []byte) {
 	lengthOf(slot).Store(0)
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -110,68 +112,69 @@ func (in *inbox) free(slot []byte) {
 }
 
 // trim gives back the pages of free slots.
-func (in *inbox) trim() {
+func (in *Inbox) trim() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for i := range in.trays {
 		t := &in.trays[i]
 		for _, n := range t.warm {
-			discard(in.slot(t, n))
+			Discard(in.slot(t, n))
 		}
 		t.warm, t.cold = nil, append(t.cold, t.warm...)
 	}
 }
 
-// receive waits for a request, and returns it in its slot.
-func (in *inbox) receive(device int) ([]byte, error) {
+// Receive waits for a request, and returns it in its slot.
+func (in *Inbox) Receive(device int) ([]byte, error) {
 	slot := in.take(large)
-	n, err := readRequest(device, slot)
+	n, err := ReadRequest(device, slot)
 	if err != nil {
-		in.free(slot)
+		in.Free(slot)
 		return nil, err
 	}
 	if n <= smallBytes { // thousands of small requests may wait for the cluster
 		if to := in.take(small); to != nil {
 			copy(to[4:], slot[4:n])
 			lengthOf(to).Store(uint32(n))
-			in.free(slot)
+			in.Free(slot)
 			slot = to
 		}
 	}
-	if binary.NativeEndian.Uint32(slot[4:]) == codeInterrupt && n >= inHeaderLen+8 {
-		if target := binary.NativeEndian.Uint64(slot[inHeaderLen:]); in.again[target] {
-			binary.NativeEndian.PutUint64(slot[inHeaderLen:], target|resent) // as its handler knows it
+	if binary.NativeEndian.Uint32(slot[4:]) == CodeInterrupt && n >= InHeaderLen+8 {
+		if target := binary.NativeEndian.Uint64(slot[InHeaderLen:]); in.again[target] {
+			binary.NativeEndian.PutUint64(slot[InHeaderLen:], target|Resent) // as its handler knows it
 		}
 	}
 	return slot[:n], nil
 }
 
-// unanswered returns those requests in the slots of earlier processes for which the kernel waits, oldest first. They have the mark
+// Unanswered returns those requests in the slots of earlier processes for which the kernel waits, oldest first. They have the mark
 // that a newer kernel gives to what it sends again.
-func (in *inbox) unanswered(device int, left [][]byte) (requests [][]byte) {
+func (in *Inbox) Unanswered(device int, left [][]byte) (requests [][]byte) {
 	for _, slot := range left {
 		n := int(lengthOf(slot).Load())
-		unique := binary.NativeEndian.Uint64(slot[uniqueAt:]) &^ resent
-		if n < inHeaderLen || n > len(slot) || in.again[unique] || !wantsReply(slot) || !awaits(device, unique) {
-			in.free(slot)
+		unique := binary.NativeEndian.Uint64(slot[UniqueAt:]) &^ Resent
+		if n < InHeaderLen || n > len(slot) || in.again[unique] || !WantsReply(slot) || !awaits(device, unique) {
+			in.Free(slot)
 			continue
 		}
 		in.again[unique] = true
-		binary.NativeEndian.PutUint64(slot[uniqueAt:], unique|resent)
+		binary.NativeEndian.PutUint64(slot[UniqueAt:], unique|Resent)
 		requests = append(requests, slot[:n])
 	}
 	slices.SortFunc(requests, func(a, b []byte) int {
-		return cmp.Compare(binary.NativeEndian.Uint64(a[uniqueAt:]), binary.NativeEndian.Uint64(b[uniqueAt:]))
+		return cmp.Compare(binary.NativeEndian.Uint64(a[UniqueAt:]), binary.NativeEndian.Uint64(b[UniqueAt:]))
 	})
 	return requests
 }
 
-// uniqueAt is the offset of the number in a request, and in a reply.
-const uniqueAt = 8
+// UniqueAt is the offset of the number in a request, and in a reply.
+const UniqueAt = 8
 
-func wantsReply(request []byte) bool {
+// WantsReply reports whether the kernel waits for a reply to a request.
+func WantsReply(request []byte) bool {
 	code := binary.NativeEndian.Uint32(request[4:])
-	return code != codeForget && code != codeBatchForget && code != codeInterrupt
+	return code != codeForget && code != codeBatchForget && code != CodeInterrupt
 }
 
 // awaits reports whether the kernel waits for the reply to a request. A process may die between its reply and the end of
@@ -181,8 +184,33 @@ func wantsReply(request []byte) bool {
 // If a signal has come, the kernel reports that again (fs/fuse/dev.c, fuse_dev_do_write).
 func awaits(device int, unique uint64) bool {
 	const interruption = 1 // FUSE_INT_REQ_BIT
-	msg := notification(math.MaxUint32 - uint32(unix.EAGAIN) + 1)
-	binary.NativeEndian.PutUint64(msg[uniqueAt:], unique|interruption)
+	msg := Notification(math.MaxUint32 - uint32(unix.EAGAIN) + 1)
+	binary.NativeEndian.PutUint64(msg[UniqueAt:], unique|interruption)
 	_, err := unix.Write(device, msg)
 	return err == nil || err == unix.EINVAL
+}
+
+// Discard turns the whole pages in shared memory into zeros that take no memory.
+func Discard(mem []byte) {
+	page := os.Getpagesize()
+	from := int(-uintptr(unsafe.Pointer(unsafe.SliceData(mem))) % uintptr(page))
+	if n := (len(mem) - from) / page * page; n > 0 {
+		_ = unix.Madvise(mem[from:from+n], unix.MADV_REMOVE)
+	}
+}
+
+// UniqueOf returns the number of a request without the mark that the kernel has sent it before.
+func UniqueOf(unique uint64) (first uint64, again bool) {
+	return unique &^ Resent, unique&Resent != 0
+}
+
+// Resent marks the number of a request that the kernel has sent before (FUSE_UNIQUE_RESEND).
+const Resent = 1 << 63
+
+// Notification returns a message to the kernel without a body.
+func Notification(code uint32) []byte {
+	msg := make([]byte, OutHeaderLen) // struct fuse_out_header: length, code, unique 0
+	binary.NativeEndian.PutUint32(msg, OutHeaderLen)
+	binary.NativeEndian.PutUint32(msg[4:], code)
+	return msg
 }

@@ -1,4 +1,4 @@
-package fuse
+package device
 
 import (
 	"encoding/binary"
@@ -15,48 +15,48 @@ import (
 
 // exchange is the memory for one request of the kernel and its reply.
 type exchange struct {
-	buffers *requestBuffers
-	inbox   *inbox       // has the request in place of large and small; nil: there is none
+	buffers *RequestBuffers
+	inbox   *Inbox       // has the request in place of large and small; nil: there is none
 	muted   *atomic.Bool // the request is left to the next process
 	request []byte
-	large   *requestBuffer // has the request, unless small has it
+	large   *RequestBuffer // has the request, unless small has it
 	small   [2 * dfs.PageBytes]byte
 	reply   [2 * dfs.PageBytes]byte // more than the target of a symlink needs
 	in      [1][]byte
 	out     [2][]byte
 }
 
-// requestBuffer has room for the largest request. The kernel reads into no smaller one.
-type requestBuffer [writeBytes + dfs.PageBytes]byte
+// RequestBuffer has room for the largest request. The kernel reads into no smaller one.
+type RequestBuffer [WriteBytes + dfs.PageBytes]byte
 
 var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 
-// requestBuffers has the free ones. Those in kept outlive a collection, because a new one costs as much as a hundred requests.
-type requestBuffers struct {
-	kept chan *requestBuffer
+// RequestBuffers has the free ones. Those in kept outlive a collection, because a new one costs as much as a hundred requests.
+type RequestBuffers struct {
+	kept chan *RequestBuffer
 	more sync.Pool
 }
 
-// newRequestBuffers returns buffers for the readers of one mount, or of a crowd.
-func newRequestBuffers() *requestBuffers {
-	kept := spareReaders() + 2
-	p := &requestBuffers{kept: make(chan *requestBuffer, kept), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
+// NewRequestBuffers returns buffers for the readers of one mount, or of a crowd.
+func NewRequestBuffers() *RequestBuffers {
+	kept := SpareReaders() + 2
+	p := &RequestBuffers{kept: make(chan *RequestBuffer, kept), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
 	for range kept {
 		p.put(newRequestBuffer())
 	}
 	return p
 }
 
-func (p *requestBuffers) get() *requestBuffer {
+func (p *RequestBuffers) get() *RequestBuffer {
 	select {
 	case b := <-p.kept:
 		return b
 	default:
-		return p.more.Get().(*requestBuffer)
+		return p.more.Get().(*RequestBuffer)
 	}
 }
 
-func (p *requestBuffers) put(b *requestBuffer) {
+func (p *RequestBuffers) put(b *RequestBuffer) {
 	select {
 	case p.kept <- b:
 	default:
@@ -64,8 +64,8 @@ func (p *requestBuffers) put(b *requestBuffer) {
 	}
 }
 
-func newRequestBuffer() *requestBuffer {
-	b := new(requestBuffer)
+func newRequestBuffer() *RequestBuffer {
+	b := new(RequestBuffer)
 	touch(b[:])
 	return b
 }
@@ -78,13 +78,13 @@ func touch(b []byte) {
 	}
 }
 
-// readRequest waits for a request, and returns its length.
-func readRequest(device int, b []byte) (int, error) {
+// ReadRequest waits for a request, and returns its length.
+func ReadRequest(device int, b []byte) (int, error) {
 	n, err := unix.Read(device, b)
 	for err == unix.EINTR || err == unix.ENOENT { // ENOENT: its caller has given the request up
 		n, err = unix.Read(device, b)
 	}
-	if err == nil && n < inHeaderLen {
+	if err == nil && n < InHeaderLen {
 		return 0, unix.EBADMSG
 	}
 	return n, err
@@ -93,11 +93,11 @@ func readRequest(device int, b []byte) (int, error) {
 // receive waits for a request.
 func (x *exchange) receive(device int) (err error) {
 	if x.inbox != nil {
-		x.request, err = x.inbox.receive(device)
+		x.request, err = x.inbox.Receive(device)
 		return err
 	}
 	b := x.buffers.get()
-	n, err := readRequest(device, b[:])
+	n, err := ReadRequest(device, b[:])
 	switch {
 	case err != nil:
 		x.buffers.put(b)
@@ -131,15 +131,15 @@ func (x *exchange) replyBytes() int {
 // answer calls the request's handler, and sends the reply.
 func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 	defer x.free()
-	body := x.reply[outHeaderLen:]
+	body := x.reply[OutHeaderLen:]
 	if n := x.replyBytes(); n > len(body) {
 		body = rpc.Alloc(n)
 		defer rpc.Free(body)
 	}
-	x.in[0], x.out = x.maskRoot(), [2][]byte{x.reply[:outHeaderLen], body}
+	x.in[0], x.out = x.maskRoot(), [2][]byte{x.reply[:OutHeaderLen], body}
 	n, status := protocol.HandleRequest(x.in[:], x.out[:])
 	if !status.Ok() {
-		n, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: outHeaderLen, Status: -int32(status), Unique: x.header().Unique}) // it fits
+		n, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: OutHeaderLen, Status: -int32(status), Unique: x.header().Unique}) // it fits
 	}
 	if n == 0 {
 		return nil // the kernel wants no reply
@@ -149,9 +149,9 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 		return nil
 	}
 	if x.inbox != nil {
-		binary.NativeEndian.PutUint64(x.reply[uniqueAt:], x.header().Unique&^resent) // the kernel knows no such mark
+		binary.NativeEndian.PutUint64(x.reply[UniqueAt:], x.header().Unique&^Resent) // the kernel knows no such mark
 	}
-	x.out[1] = body[:n-outHeaderLen]
+	x.out[1] = body[:n-OutHeaderLen]
 	for {
 		if _, err := unix.Writev(device, x.out[:]); err != unix.EINTR {
 			return err
@@ -161,10 +161,19 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 
 func (x *exchange) free() {
 	if x.inbox != nil {
-		x.inbox.free(x.request)
+		x.inbox.Free(x.request)
 	}
 	if x.large != nil {
 		x.buffers.put(x.large)
 	}
 	x.request, x.large, x.in[0], x.out[1] = nil, nil, nil, nil
 }
+
+// WriteBytes is the size of the largest WRITE and READ request.
+const WriteBytes = 1 << 20
+
+// Sizes of the headers of a request and a reply.
+const (
+	InHeaderLen  = int(unsafe.Sizeof(gofuse.InHeader{}))
+	OutHeaderLen = 16
+)

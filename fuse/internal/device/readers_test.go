@@ -1,4 +1,4 @@
-package fuse
+package device
 
 import (
 	"encoding/binary"
@@ -33,17 +33,17 @@ func TestStuckHandlerOfALoneReaderHoldsNobodyUp(t *testing.T) {
 	check(err)
 	defer unix.Close(pair[0])
 	kernel, links := pair[1], stuckLinks{gofuse.NewDefaultRawFileSystem(), make(chan struct{})}
-	s := &readers{device: pair[0], protocol: gofuse.NewProtocolServer(links, &gofuse.MountOptions{}), logger: slog.New(slog.DiscardHandler), ended: func() {}}
-	s.prepare()
+	s := &Readers{FD: pair[0], Protocol: gofuse.NewProtocolServer(links, &gofuse.MountOptions{}), Logger: slog.New(slog.DiscardHandler), Ended: func() {}}
+	s.Prepare()
 	var serving sync.WaitGroup
-	serving.Go(s.serve)
+	serving.Go(s.Serve)
 	defer serving.Wait()
 	defer unix.Close(kernel)
 	defer close(links.free)
 	check(unix.SetsockoptTimeval(kernel, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 30}))
 	for i := range uint64(200) {
 		const codeReadlink = 5
-		h := gofuse.InHeader{Length: uint32(inHeaderLen), Opcode: codeReadlink, Unique: i, NodeId: 2 + i%40, Caller: gofuse.Caller{Pid: 1}}
+		h := gofuse.InHeader{Length: uint32(InHeaderLen), Opcode: codeReadlink, Unique: i, NodeId: 2 + i%40, Caller: gofuse.Caller{Pid: 1}}
 		msg, err := binary.Append(nil, binary.NativeEndian, h)
 		check(err)
 		_, err = unix.Write(kernel, msg)
@@ -54,7 +54,7 @@ func TestStuckHandlerOfALoneReaderHoldsNobodyUp(t *testing.T) {
 		for err == unix.EINTR {
 			n, err = unix.Read(kernel, msg)
 		}
-		if check(err); binary.NativeEndian.Uint64(msg[8:]) != i || string(msg[outHeaderLen:n]) != "target" {
+		if check(err); binary.NativeEndian.Uint64(msg[8:]) != i || string(msg[OutHeaderLen:n]) != "target" {
 			t.Fatalf("request %d got %q", i, msg[:n])
 		}
 	}

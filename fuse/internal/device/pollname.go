@@ -1,4 +1,4 @@
-package fuse
+package device
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ const (
 
 // maskRoot returns the request that the library gets. It changes only a copy, because the next process may read the original.
 func (x *exchange) maskRoot() []byte {
-	if h := x.header(); h.NodeId != gofuse.FUSE_ROOT_ID || h.Opcode == codeIoctl || !bytes.Contains(x.request[inHeaderLen:], []byte(pollName)) {
+	if h := x.header(); h.NodeId != gofuse.FUSE_ROOT_ID || h.Opcode == codeIoctl || !bytes.Contains(x.request[InHeaderLen:], []byte(pollName)) {
 		return x.request
 	}
 	masked := &exchange{request: bytes.Clone(x.request)}
@@ -23,8 +23,8 @@ func (x *exchange) maskRoot() []byte {
 	return masked.request
 }
 
-// unmaskRoot undoes maskRoot.
-func unmaskRoot(h *gofuse.InHeader) {
+// UnmaskRoot undoes maskRoot.
+func UnmaskRoot(h *gofuse.InHeader) {
 	if h.NodeId == maskedRoot {
 		h.NodeId = gofuse.FUSE_ROOT_ID
 	}

@@ -1,0 +1,38 @@
+package caller
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
+)
+
+// MayLeadToMount reports whether a name is in the path of a mount point, in any mount namespace. It does so too if this
+// process cannot see them all.
+func MayLeadToMount(name string) bool {
+	entries, err := os.ReadDir("/proc")
+	if err != nil || !SeesAll() {
+		return true
+	}
+	seen := map[string]bool{}
+	for _, e := range entries {
+		pid, err := strconv.ParseUint(e.Name(), 10, 32)
+		if err != nil {
+			continue
+		}
+		namespace, _ := os.Readlink("/proc/" + e.Name() + "/ns/mnt")
+		if namespace != "" && seen[namespace] {
+			continue
+		}
+		table, err := procfs.Read(uint32(pid), "mountinfo")
+		if seen[namespace] = err == nil; slices.ContainsFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool {
+			return strings.Contains(m.Point+"/", "/"+name+"/")
+		}) {
+			return true
+		}
+	}
+	return false
+}
