@@ -150,6 +150,18 @@ func (g *global) admin(ctx context.Context, path string, fn func(context.Context
 	return g.leader(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, adminpb.NewAdminClient(conn)) })
 }
 
+// leaderTime is for deadlines that the cluster will judge, because the clock of this machine may be wrong.
+func (g *global) leaderTime(ctx context.Context) (now time.Time, err error) {
+	err = g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		status, err := c.Status(ctx, &adminpb.StatusRequest{})
+		if now = time.Now(); status.GetTimeNanos() != 0 { // the oldest versions do not tell
+			now = time.Unix(0, status.TimeNanos)
+		}
+		return err
+	})
+	return now, err
+}
+
 // leader calls the leading master, within the time allowed.
 func (g *global) leader(ctx context.Context, path string, fn func(context.Context, *grpc.ClientConn) error) error {
 	addrs, err := g.addresses(ctx, path)

@@ -131,7 +131,11 @@ func (g *global) keepDead(ctx context.Context, keep time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("--keep: %w", err)
 	}
-	until := time.Now().Add(keep)
+	now, err := g.leaderTime(ctx)
+	if err != nil {
+		return fmt.Errorf("--keep: %w", err)
+	}
+	until := now.Add(keep + max(time.Since(now), 0)) // either clock may be behind
 	if set, err := time.Parse(time.RFC3339, v.Settings[0].Value); err == nil && set.After(until) {
 		return nil
 	}

@@ -115,7 +115,11 @@ func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (a
 		if err != nil || d < time.Second {
 			return nil, cli.Usagef("--for=%s: want a time, for example 30d", o.valid)
 		}
-		k.Ends = time.Now().Add(d).Unix()
+		now, err := g.leaderTime(ctx)
+		if err != nil {
+			return nil, err
+		}
+		k.Ends = now.Add(d).Unix()
 	}
 	k.Actor, k.ReadOnly = &metapb.Actor{Umask: uint32(umask)}, o.readOnly
 	if k.Actor.Cred, err = o.cred(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/guard"
 	"dfs/meta/store"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
@@ -149,14 +150,22 @@ func (c *Copier) findCopies() (newest string) {
 		return ""
 	}
 	found := c.survey(c.t.Context())
-	for _, h := range slices.Concat(found.holders, found.others) {
+	for _, h := range found.holders {
 		for _, b := range h.copies {
-			c.copies.note(madeAt(b), nil)
+			if age, known := ageOf(b, c.g.Guard().Now()); known && b.Name == found.newest {
+				c.copies.note(time.Now().Add(-age), nil)
+			}
 		}
 	}
 	c.copies.noteHolders(found.holders, found.newest != "" && len(found.holders) < min(backupCopies, len(copyServers(c.g.Map()))))
 	c.copies.setNoCopy(found.newest == "" && found.complete)
 	return found.newest
+}
+
+// ageOf does not know the age of a copy that is dated in the future. To believe that date would stop all copies until then.
+func ageOf(b *chunkpb.BackupInfo, now time.Time) (age time.Duration, known bool) {
+	age = now.Sub(madeAt(b))
+	return max(age, 0), age > -guard.Tolerance
 }
 
 // copiesOn lists the cluster's copies on one server.
@@ -173,9 +182,9 @@ func copiesOn(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, server *df
 
 // copiesAreCurrent reports whether the servers that would get a copy have one of this position in the log. So an idle
 // cluster copies nothing.
-func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at store.Position) bool {
+func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at store.Position, now time.Time) bool {
 	current := func(b *chunkpb.BackupInfo) bool {
-		return !b.Damaged && b.Index == at.Index && b.Term == at.Term && time.Since(time.Unix(int64(b.MadeUnix), 0)) < backupRenew
+		return !b.Damaged && b.Index == at.Index && b.Term == at.Term && now.Sub(madeAt(b)).Abs() < backupRenew
 	}
 	byName := func(a, b *chunkpb.BackupInfo) int { return cmp.Compare(a.Name, b.Name) }
 	servers := copyServers(m)
@@ -189,7 +198,7 @@ func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at
 
 // copyOnce has a follower make a copy, or makes it here. taken says that a server has a current one, even if too few do.
 func (c *Copier) copyOnce(ctx context.Context) (taken bool, err error) {
-	if copiesAreCurrent(ctx, c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
+	if copiesAreCurrent(ctx, c.g.Pool(), c.g.Map(), c.g.Node().Position(), c.g.Guard().Now()) {
 		return true, nil
 	}
 	keepOld := !c.g.Guard().Allows() // copies of doubtful metadata must not push the sound ones out

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"time"
 
 	"dfs/internal/pieces"
 	"dfs/meta/backup"
@@ -69,7 +68,7 @@ func (c *copying) cutFiles(ctx context.Context) (*fileCopy, error) {
 		now[e.Name], f.list.Pieces = list, append(f.list.Pieces, list...)
 	}
 	*c.tables = tables{installs, now}
-	f.head = backup.Head{Cluster: c.g.Cluster(), Level: node.Level(), Index: at.Index, Term: at.Term, Made: time.Now().UTC(), Program: c.cfg.Version}.Named()
+	f.head = backup.Head{Cluster: c.g.Cluster(), Level: node.Level(), Index: at.Index, Term: at.Term, Made: c.g.Guard().Now().UTC(), Program: c.cfg.Version}.Named()
 	f.list.Head, err = json.Marshal(f.head)
 	return f, err
 }

@@ -24,7 +24,7 @@ func (c *copying) writeWhole(ctx context.Context) (backup.Head, error) {
 	head, _, err := Write(PartWriter{ctx, func(b []byte) error {
 		_, err := w.Write(b)
 		return err
-	}}, c.g.Node(), c.cfg.Version)
+	}}, c.g.Node(), c.cfg.Version, c.g.Guard().Now())
 	return head, errors.Join(err, f.Close())
 }
 

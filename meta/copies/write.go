@@ -16,10 +16,10 @@ import (
 const backupPartBytes = 256 << 10
 
 // Write writes the rows as they are at one moment. The master applies commands meanwhile.
-func Write(w io.Writer, node *replica.Node, version string) (head backup.Head, tail backup.Tail, err error) {
+func Write(w io.Writer, node *replica.Node, version string, now time.Time) (head backup.Head, tail backup.Tail, err error) {
 	buffered := bufio.NewWriterSize(w, backupPartBytes)
 	err = node.FrozenRows(func(r meta.Reader, p store.Position) (err error) {
-		head = backup.Head{Index: p.Index, Term: p.Term, Made: time.Now().UTC(), Program: version}
+		head = backup.Head{Index: p.Index, Term: p.Term, Made: now.UTC(), Program: version}
 		tail, err = backup.Write(buffered, head, r)
 		return err
 	})

@@ -29,7 +29,7 @@ func (s *Server) Backup(_ *adminpb.BackupRequest, out adminpb.Admin_BackupServer
 	}
 	_, _, err := copies.Write(copies.PartWriter{Ctx: ctx, Send: func(b []byte) error {
 		return out.Send(&adminpb.BackupPart{Data: b})
-	}}, s.node, s.cfg.Version)
+	}}, s.node, s.cfg.Version, s.group.Guard().Now())
 	return s.failure(err)
 }
 

@@ -37,7 +37,7 @@ func backedUp(t *testing.T) (*Server, *metapb.OpenSessionReply, []byte) {
 		}
 	}
 	var b bytes.Buffer
-	if _, _, err := copies.Write(&b, s.node, s.cfg.Version); err != nil {
+	if _, _, err := copies.Write(&b, s.node, s.cfg.Version, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	return s, session, b.Bytes()

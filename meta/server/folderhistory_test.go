@@ -56,7 +56,7 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	reaper.Lock() // a leader soon releases a held file that no session has open
 	change(6, &meta.Unlink{Parent: folder, Name: "f"})
 	var b bytes.Buffer
-	_, _, err := copies.Write(&b, old.node, old.cfg.Version)
+	_, _, err := copies.Write(&b, old.node, old.cfg.Version, time.Now())
 	if reaper.Unlock(); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"dfs"
 	"dfs/meta/copies"
@@ -24,7 +25,7 @@ func TestRestoreNamesWhatItOpensAgain(t *testing.T) {
 		err = cmp.Or(err, failed)
 	}
 	var b bytes.Buffer
-	if _, _, failed := copies.Write(&b, s.node, s.cfg.Version); cmp.Or(err, failed) != nil {
+	if _, _, failed := copies.Write(&b, s.node, s.cfg.Version, time.Now()); cmp.Or(err, failed) != nil {
 		t.Fatal(err, failed)
 	}
 	c, err := masterdir.RestoreBackup(&b, masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9"})

@@ -54,7 +54,7 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 			}
 		}
 		if err == nil {
-			_, _, err = copies.Write(&b, old.node, old.cfg.Version)
+			_, _, err = copies.Write(&b, old.node, old.cfg.Version, time.Now())
 		}
 	})
 	if err != nil || old.Close() != nil {

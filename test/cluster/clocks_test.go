@@ -213,3 +213,23 @@ func TestJumpOfAllClocksEndsNoDeadlineThatKeepsBytes(t *testing.T) {
 		})
 	}
 }
+
+func TestBackupFromTheFutureStopsNoLaterOne(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		newest := func() (name string) {
+			list, _ := c.chunks[0].fs.ReadDir(c.chunks[0].dir + "/backups")
+			for _, e := range list {
+				name = max(name, e.Name)
+			}
+			return name
+		}
+		for _, ahead := range []time.Duration{farOff, 0} {
+			c.whileOff(c.daemonNames(), func() { c.SetClocks(ahead, c.daemonNames()...) })
+			last := newest()
+			c.setSetting("backup-every", "10s")
+			if time.Sleep(30 * time.Second); newest() == last {
+				t.Fatalf("with clocks %v ahead, there is no backup after %q", ahead, last)
+			}
+		}
+	})
+}

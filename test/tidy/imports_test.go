@@ -73,7 +73,7 @@ var table = []row{
 	{"meta/backup", ". meta"},
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
 	{"meta/check", ". meta meta/errand meta/group meta/repair meta/store proto/metapb proto/adminpb proto/chunkpb internal/wait"},
-	{"meta/copies", ". internal/era meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
+	{"meta/copies", ". meta/guard internal/era meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
 	{"meta/masterdir", ". object internal/era auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
