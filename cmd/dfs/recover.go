@@ -183,7 +183,7 @@ back, the command says which and fails.`,
 			if err := g.keepPresent(cmd, target, picked[1], loses, force); err != nil {
 				return err
 			}
-			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number})
+			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number, AllowNewReaders: newReaders})
 		},
 	}
 	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")

@@ -5888,11 +5888,12 @@ func (x *Difference) GetMode() uint32 {
 }
 
 type RestoreRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // number of a snapshot
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Target          *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	From            uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                                                // number of a snapshot
+	AllowNewReaders bool                   `protobuf:"varint,3,opt,name=allow_new_readers,json=allowNewReaders,proto3" json:"allow_new_readers,omitempty"` // see DiffReply.new_readers
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RestoreRequest) Reset() {
@@ -5937,6 +5938,13 @@ func (x *RestoreRequest) GetFrom() uint64 {
 		return x.From
 	}
 	return 0
+}
+
+func (x *RestoreRequest) GetAllowNewReaders() bool {
+	if x != nil {
+		return x.AllowNewReaders
+	}
+	return false
 }
 
 type RestoreReply struct {
@@ -8394,10 +8402,11 @@ const file_admin_proto_rawDesc = "" +
 	"Difference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x12\n" +
-	"\x04mode\x18\x03 \x01(\rR\x04mode\"R\n" +
+	"\x04mode\x18\x03 \x01(\rR\x04mode\"~\n" +
 	"\x0eRestoreRequest\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
-	"\x04from\x18\x02 \x01(\x04R\x04from\"t\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12*\n" +
+	"\x11allow_new_readers\x18\x03 \x01(\bR\x0fallowNewReaders\"t\n" +
 	"\fRestoreReply\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\x04R\aremoved\x12\x1c\n" +
