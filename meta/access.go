@@ -13,7 +13,7 @@ func (o *Access) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 		if at := o.Times[i]; in != nil && at.Nsec < 1e9 && in.Accessed(at, tx.c.Time) {
-			in.dirty, in.inPlace = true, true
+			in.Dirty, in.InPlace = true, true
 		}
 	}
 	return Reply{}, nil

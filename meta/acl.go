@@ -3,6 +3,7 @@ package meta
 import (
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 )
 
 // aclFlag returns the flag of inodes that have that list; 0 for another attribute.
@@ -17,28 +18,29 @@ func aclFlag(name string) uint32 {
 }
 
 // acl reads one of the inode's lists, nil when it has none.
-func (v View) acl(in *inode, name string) (access.ACL, error) {
-	b, err := v.aclBytes(in, name)
+func (v View) acl(in *row.Inode, name string) (access.ACL, error) {
+	b, err := v.ACLBytes(in, name)
 	if err != nil {
 		return nil, err
 	}
 	return access.ParseACL(b)
 }
 
-func (v View) aclBytes(in *inode, name string) ([]byte, error) {
+// ACLBytes returns an ACL as it is stored; nil if the inode has none.
+func (v View) ACLBytes(in *row.Inode, name string) ([]byte, error) {
 	if in.Flags&aclFlag(name) == 0 {
 		return nil, nil
 	}
-	b, err := v.r.Get(xattrKey(in.Ino, name))
+	b, err := v.Rows.Get(row.XattrKey(in.Ino, name))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeXattr(b)
+	return row.DecodeXattr(b)
 }
 
 // inheritACL gives a new inode what the default ACL of its folder says, as Linux's posix_acl_create does. Without
 // one it takes the umask from the mode.
-func (tx *tx) inheritACL(in, parent *inode, umask uint32) error {
+func (tx *tx) inheritACL(in, parent *row.Inode, umask uint32) error {
 	if in.Type() == dfs.TypeLink {
 		return nil
 	}
@@ -65,7 +67,7 @@ func (tx *tx) inheritACL(in, parent *inode, umask uint32) error {
 }
 
 // chmodACL changes the access ACL to match a new mode.
-func (tx *tx) chmodACL(in *inode) error {
+func (tx *tx) chmodACL(in *row.Inode) error {
 	list, err := tx.v.acl(in, dfs.XattrAccessACL)
 	if err != nil || list == nil {
 		return err
@@ -75,7 +77,7 @@ func (tx *tx) chmodACL(in *inode) error {
 }
 
 // checkACL refuses what setxattr(2) refuses of an ACL.
-func (o *SetXattr) checkACL(in *inode) (access.ACL, error) {
+func (o *SetXattr) checkACL(in *row.Inode) (access.ACL, error) {
 	list, err := access.ParseACL(o.Value)
 	if err == nil && list != nil && o.Name == dfs.XattrDefaultACL && !in.IsDir() {
 		err = dfs.EACCES
@@ -84,7 +86,7 @@ func (o *SetXattr) checkACL(in *inode) (access.ACL, error) {
 }
 
 // setACL sets an ACL. One that says no more than the mode is not stored.
-func (o *SetXattr) setACL(tx *tx, in *inode, list access.ACL) error {
+func (o *SetXattr) setACL(tx *tx, in *row.Inode, list access.ACL) error {
 	if list != nil && o.Name == dfs.XattrAccessACL {
 		in.Mode = in.Mode&^0o777 | list.Mode()
 		if cred := &tx.c.Cred; o.Flags&dfs.XattrKillSetgid != 0 || !cred.Checked && !root(cred) && !inGroup(cred, in.GID) {

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/invariant"
+	"dfs/meta/row"
 )
 
 // PendingMax is how many answers are kept for one session. The state refuses further commands (EINVAL) of a session
@@ -20,17 +21,17 @@ func Apply(t Table, c Command) (Reply, error) {
 }
 
 // Apply is the function Apply, without reading again what the memo has.
-func (m *Memo) Apply(t Table, c Command) (Reply, error) { return m.apply(t, &c, hashName) }
+func (m *Memo) Apply(t Table, c Command) (Reply, error) { return m.apply(t, &c, row.HashName) }
 
 func (m *Memo) apply(t Table, c *Command, hash func(string) uint64) (Reply, error) {
-	tx := &tx{t: t, memo: m, c: c, v: View{r: t, hash: hash, joined: &m.joined}}
+	tx := &tx{t: t, memo: m, c: c, v: View{Rows: t, Hash: hash, joined: &m.joined}}
 	if c.Op == nil {
 		return Reply{Errno: dfs.EINVAL}, nil
 	}
-	if err := m.load(tx.v); err != nil {
+	if err := m.Load(tx.v); err != nil {
 		return Reply{}, err
 	}
-	if m.newest() != 0 {
+	if m.Newest() != 0 {
 		tx.keeper = &keeper{Table: t, tx: tx}
 		tx.t = tx.keeper
 	}
@@ -49,15 +50,15 @@ func (tx *tx) applyOwn() (Reply, error) {
 		}
 	}
 	rep, err := tx.run()
-	if err != nil || tx.counts == (counts{}) {
+	if err != nil || tx.counts == (row.Counts{}) {
 		return rep, err
 	}
-	c, err := tx.v.counters()
+	c, err := tx.v.CountersRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	c.add(tx.counts)
-	return rep, tx.t.Set(key0(kindCounters), c.encode(nil))
+	c.Add(tx.counts)
+	return rep, tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil))
 }
 
 // applySession carries out a command of a client, once.
@@ -74,53 +75,53 @@ func (tx *tx) applySession() (Reply, error) {
 	switch {
 	case c.Seq == 0:
 		return Reply{Errno: dfs.EINVAL}, nil
-	case c.Seq < tally.acked, c.Seq < c.Acked:
+	case c.Seq < tally.Acked, c.Seq < c.Acked:
 		return Reply{Duplicate: true}, nil
-	case c.Seq <= tally.last:
+	case c.Seq <= tally.Last:
 		// The command may have been carried out. Above last it was not.
-		b, err := tx.t.Get(key2(kindReply, uint64(c.Session), c.Seq))
+		b, err := tx.t.Get(row.Key2(row.KindReply, uint64(c.Session), c.Seq))
 		if err != nil {
 			return Reply{}, err
 		}
 		if b != nil {
-			rep, err := decodeReply(b)
+			rep, err := row.DecodeReply(b)
 			if rep.Replayed = true; err == nil && rep.Attr != nil {
-				var in *inode
-				if in, err = tx.v.inode(rep.Attr.Ino); in != nil {
-					rep.Attr.Flags |= in.Flags & markFlags
+				var in *row.Inode
+				if in, err = tx.v.InodeRow(rep.Attr.Ino); in != nil {
+					rep.Attr.Flags |= in.Flags & row.MarkFlags
 				}
 			}
 			return rep, err
 		}
-	case c.Seq-max(tally.acked, c.Acked) >= PendingMax:
+	case c.Seq-max(tally.Acked, c.Acked) >= PendingMax:
 		return Reply{Errno: dfs.EINVAL}, nil
 	}
 
-	c.Cred = tally.restrict.Squash(c.Cred)
-	inodes, chunks := tally.inodes, tally.chunks
+	c.Cred = tally.Restrict.Squash(c.Cred)
+	inodes, chunks := tally.Inodes, tally.Chunks
 	rep, err := tx.run()
 	if err != nil {
 		return Reply{}, err
 	}
 	if rep.Errno != dfs.OK || rep.StaleMap {
-		tally.inodes, tally.chunks = inodes, chunks
+		tally.Inodes, tally.Chunks = inodes, chunks
 	}
 	if op, ok := c.Op.(*CloseSession); ok && op.Session == c.Session && rep.Errno == dfs.OK {
 		return rep, nil // there is nothing to keep the answer in
 	}
-	if c.Acked > tally.acked {
-		if err := tx.forget(tally.acked, c.Acked); err != nil {
+	if c.Acked > tally.Acked {
+		if err := tx.forget(tally.Acked, c.Acked); err != nil {
 			return Reply{}, err
 		}
-		tally.acked = c.Acked
+		tally.Acked = c.Acked
 	}
-	tally.last = max(tally.last, c.Seq)
-	tally.add(tx.counts)
-	if err := tx.t.Set(appendKey1(tx.key[:0], kindTally, uint64(c.Session)), tally.encode(tx.value[:0])); err != nil {
+	tally.Last = max(tally.Last, c.Seq)
+	tally.Add(tx.counts)
+	if err := tx.t.Set(row.AppendKey1(tx.key[:0], row.KindTally, uint64(c.Session)), tally.Encode(tx.value[:0])); err != nil {
 		return Reply{}, err
 	}
-	k := appendKey2(tx.key[:0], kindReply, uint64(c.Session), c.Seq)
-	return rep, tx.t.Set(k, encodeReply(tx.value[:0], &rep))
+	k := row.AppendKey2(tx.key[:0], row.KindReply, uint64(c.Session), c.Seq)
+	return rep, tx.t.Set(k, row.EncodeReply(tx.value[:0], &rep))
 }
 
 // run carries out the operation, and makes its reply from the errno.
@@ -150,7 +151,7 @@ func (tx *tx) run() (Reply, error) {
 
 // restricted refuses what the session may not do.
 func (tx *tx) restricted() error {
-	if tx.tally == nil || tx.tally.restrict&dfs.ReadOnly == 0 {
+	if tx.tally == nil || tx.tally.Restrict&dfs.ReadOnly == 0 {
 		return nil
 	}
 	switch tx.c.Op.(type) {
@@ -163,7 +164,7 @@ func (tx *tx) restricted() error {
 // refused discards what the operation has changed in memory.
 func (tx *tx) refused() {
 	invariant.Check(len(tx.orphans) == 0, "meta: %T was refused after it had orphaned %v", tx.c.Op, tx.orphans)
-	tx.counts = counts{}
+	tx.counts = row.Counts{}
 }
 
 // forgetOneByOne is up to how many answers are deleted by key, without a search for those that exist.
@@ -174,13 +175,13 @@ func (tx *tx) forget(from, to uint64) error {
 	id := uint64(tx.c.Session)
 	if to-from <= forgetOneByOne {
 		for seq := max(from, 1); seq < to; seq++ {
-			if err := tx.t.Delete(appendKey2(tx.key[:0], kindReply, id, seq)); err != nil {
+			if err := tx.t.Delete(row.AppendKey2(tx.key[:0], row.KindReply, id, seq)); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return tx.deleteRows(key2(kindReply, id, from), key2(kindReply, id, to))
+	return tx.deleteRows(row.Key2(row.KindReply, id, from), row.Key2(row.KindReply, id, to))
 }
 
 // deleteRows deletes all rows in [lo, hi).

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"bytes"
@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 // churn carries out a fixed long history with all operations.
 func churn(b *bench, seed uint64, steps int) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	dirs := []dfs.Ino{dfs.RootIno}
-	ino, chunk, end := dfs.FirstIno, uint64(1), uint32(firstRecord)
+	ino, chunk, end := dfs.FirstIno, uint64(1), uint32(FirstRecord)
 	name := func() string { return string(rune('a' + rng.IntN(12))) }
 	dir := func() dfs.Ino { return dirs[rng.IntN(len(dirs))] }
 	some := func() dfs.Ino { return dfs.FirstIno + dfs.Ino(rng.IntN(int(ino-dfs.FirstIno)+1)) }
@@ -51,8 +53,8 @@ func churn(b *bench, seed uint64, steps int) {
 			}
 			b.do(c)
 			if end += 8192; c.Chunks[0].Sealed {
-				chunk, end = chunk+1, firstRecord
-				if chunk%chunksGrant == 1 {
+				chunk, end = chunk+1, FirstRecord
+				if chunk%row.ChunksGrant == 1 {
 					b.do(&GrantIDs{Chunks: true})
 				}
 			}
@@ -123,7 +125,7 @@ func TestCommandTakesEffectOnce(t *testing.T) {
 	// Once it is acknowledged, the answer is forgotten and the command refused.
 	b.apply(Command{Session: b.session, Seq: 200, Acked: 200, Time: b.time(), Op: &GrantIDs{Inodes: true}})
 	rows := 0
-	if err := b.table.Scan(key0(kindReply), key0(kindReply+1), func(_, _ []byte) (bool, error) { rows++; return true, nil }); err != nil || rows != 1 {
+	if err := b.table.Scan(row.Key0(row.KindReply), row.Key0(row.KindReply+1), func(_, _ []byte) (bool, error) { rows++; return true, nil }); err != nil || rows != 1 {
 		t.Fatalf("%d answers are kept, %v", rows, err)
 	}
 	for _, c := range cmds {
@@ -149,7 +151,7 @@ func TestManyAnswersAreForgottenAtOnce(t *testing.T) {
 	}
 	b.apply(Command{Session: b.session, Seq: 500, Acked: 499, Time: b.time(), Op: &Unlink{Parent: 1, Name: "none"}})
 	rows := 0
-	if err := b.table.Scan(key0(kindReply), key0(kindReply+1), func(_, _ []byte) (bool, error) { rows++; return true, nil }); err != nil || rows != 2 {
+	if err := b.table.Scan(row.Key0(row.KindReply), row.Key0(row.KindReply+1), func(_, _ []byte) (bool, error) { rows++; return true, nil }); err != nil || rows != 2 {
 		t.Fatalf("%d answers are kept, %v", rows, err)
 	}
 }
@@ -158,7 +160,7 @@ func TestManyAnswersAreForgottenAtOnce(t *testing.T) {
 func TestEmptyingAHugeFileIsCheap(t *testing.T) {
 	b := newBench(t)
 	b.do(&Create{Parent: 1, Name: "big", Ino: 16, Mode: dfs.TypeFile | 0o644})
-	const extents = 3 * cutMax
+	const extents = 3 * CutMax
 	c := &Commit{
 		Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: 1 << 20, Servers: allThree()}},
 		Files:  []FileCommit{{Ino: 16}},
@@ -214,7 +216,7 @@ func TestEmptyingAHugeFileIsCheap(t *testing.T) {
 
 // TestListingShowsWhatStaysExactlyOnce while other names come and go.
 func TestListingShowsWhatStaysExactlyOnce(t *testing.T) {
-	for _, hash := range []func(string) uint64{hashName, weakHash} {
+	for _, hash := range []func(string) uint64{row.HashName, weakHash} {
 		b := newBenchHash(t, hash)
 		ino := dfs.FirstIno
 		create := func(name string) {
@@ -257,10 +259,10 @@ func TestListingShowsWhatStaysExactlyOnce(t *testing.T) {
 
 func TestBucketOfNamesIsFull(t *testing.T) {
 	b := newBenchHash(t, func(string) uint64 { return 1 })
-	for i := range slotMax + 1 {
+	for i := range row.SlotMax + 1 {
 		b.do(&Create{Parent: 1, Name: fmt.Sprint(i), Ino: dfs.FirstIno + dfs.Ino(i), Mode: dfs.TypeFile})
 	}
-	more := &Create{Parent: 1, Name: "more", Ino: dfs.FirstIno + slotMax + 1, Mode: dfs.TypeFile}
+	more := &Create{Parent: 1, Name: "more", Ino: dfs.FirstIno + row.SlotMax + 1, Mode: dfs.TypeFile}
 	if rep := b.try(more); rep.Errno != dfs.ENOSPC {
 		t.Fatalf("%v", rep.Errno)
 	}
@@ -275,12 +277,12 @@ func TestLinkLimits(t *testing.T) {
 	b.do(&Create{Parent: 1, Name: "d", Ino: 17, Mode: dfs.TypeDir | 0o755})
 	b.do(&Create{Parent: 1, Name: "e", Ino: 18, Mode: dfs.TypeDir | 0o755})
 	for _, ino := range []dfs.Ino{16, 17} {
-		in, err := b.view().inode(ino)
+		in, err := b.view().InodeRow(ino)
 		if err != nil {
 			t.Fatal(err)
 		}
 		in.Nlink = dfs.LinkMax
-		if err := b.table.Set(key1(kindInode, uint64(ino)), in.encode(nil)); err != nil {
+		if err := b.table.Set(row.Key1(row.KindInode, uint64(ino)), in.Encode(nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -322,15 +324,15 @@ func TestXattrNamesFillUp(t *testing.T) {
 func TestRangesStayBounded(t *testing.T) {
 	b := newBench(t)
 	other := b.own(&OpenSession{Nonce: 5}).Session
-	for i := range uint64(3 * rangesMax) {
+	for i := range uint64(3 * RangesMax) {
 		b.do(&GrantIDs{Inodes: true, Chunks: true})
 		rep := b.apply(Command{Session: other, Seq: i + 1, Acked: i, Time: b.time(), Op: &GrantIDs{Inodes: true, Chunks: true}})
-		if rep.Errno != dfs.OK || rep.Inodes.Len() != inodesGrant || rep.Chunks.Len() != chunksGrant {
+		if rep.Errno != dfs.OK || rep.Inodes.Len() != row.InodesGrant || rep.Chunks.Len() != row.ChunksGrant {
 			t.Fatalf("%+v", rep)
 		}
 	}
 	s, ok, err := b.view().Session(b.session)
-	if err != nil || !ok || len(s.Inodes) != rangesMax || len(s.Chunks) != rangesMax {
+	if err != nil || !ok || len(s.Inodes) != RangesMax || len(s.Chunks) != RangesMax {
 		t.Fatalf("%d and %d ranges, %v, %v", len(s.Inodes), len(s.Chunks), ok, err)
 	}
 	b.check()

@@ -1,70 +1,20 @@
 package meta
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
-// An area is a folder, with all that is below it, that has a quota or its own history, or to which certificates can be limited.
-// Each inode has the number of the
-// nearest area above it, so one comparison decides whether a session may see the inode. Areas may contain other areas.
-//
-// Names cannot move or lead from one area to another. So what an area contains keeps its number.
-
-// area is the row of an area.
-type area struct {
-	above dfs.Ino // the next area above; 0: there is none
-	open  bool    // the leader has not numbered yet all that it contains
-	gone  bool    // the folder is gone, or its border. Files without a name may still count for the quotas above it
-	whole bool    // each inode that has a name and counts for it has a name in its tree. Only level 9 knows that
-}
-
-// Flags of the row of an area.
-const (
-	areaOpen = 1 << iota
-	areaGone
-	areaWhole
-)
-
-func (a *area) encode(b []byte) []byte {
-	var flags byte
-	if a.open {
-		flags |= areaOpen
-	}
-	if a.gone {
-		flags |= areaGone
-	}
-	if a.whole {
-		flags |= areaWhole
-	}
-	return binary.AppendUvarint(append(b, rowVersion, flags), uint64(a.above))
-}
-
-func decodeArea(b []byte) (*area, error) {
-	d := decode("area", b)
-	flags := d.Byte()
-	if flags&^(areaOpen|areaGone|areaWhole) != 0 {
-		d.Fail(fmt.Errorf("unknown flags %#x", flags))
-	}
-	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, whole: flags&areaWhole != 0, above: dfs.Ino(d.Uvarint())}, d.Done()
-}
-
-func (v View) area(folder dfs.Ino) (*area, error) {
-	b, err := v.r.Get(key1(kindArea, uint64(folder)))
+// AreaRow returns the row of a subvolume; nil if the folder is none.
+func (v View) AreaRow(folder dfs.Ino) (*row.Area, error) {
+	b, err := v.Rows.Get(row.Key1(row.KindArea, uint64(folder)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeArea(b)
-}
-
-// Entrance is a name that leads to an inode in an area.
-type Entrance struct {
-	Folder dfs.Ino
-	Name   string
-	Ino    dfs.Ino
+	return row.DecodeArea(b)
 }
 
 // PutArea makes a folder an area, or numbers inodes in it. It skips names that lead to another inode by now, and inodes
@@ -89,37 +39,37 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 	if top.Ino == dfs.RootIno || top.Nlink == 0 {
 		return Reply{}, dfs.EINVAL
 	}
-	a, err := tx.v.area(o.Ino)
+	a, err := tx.v.AreaRow(o.Ino)
 	if err != nil {
 		return Reply{}, err
 	}
-	if a == nil || a.gone { // it had a border before
+	if a == nil || a.Gone { // it had a border before
 		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
 			return Reply{}, orVerdict(err, dfs.EBUSY) // what is above or below may get its number just now
 		}
-		a = &area{above: top.Area, open: true, whole: tx.memo.level >= 9}
+		a = &row.Area{Above: top.Area, Open: true, Whole: tx.memo.level >= 9}
 		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)
 		delete(tx.memo.areas, o.Ino)
-		top.enter(o.Ino)
+		enterArea(top, o.Ino)
 	}
-	whole := a.whole
+	whole := a.Whole
 	for _, e := range o.Entries {
 		if err := tx.number(o.Ino, a, e); err != nil {
 			return Reply{}, err
 		}
 	}
-	if a.open && o.Done {
+	if a.Open && o.Done {
 		if err := tx.noteReady(o.Ino); err != nil {
 			return Reply{}, err
 		}
 	}
-	if whole && !a.whole {
-		if err := tx.breach(a.above); err != nil {
+	if whole && !a.Whole {
+		if err := tx.breach(a.Above); err != nil {
 			return Reply{}, err
 		}
 	}
-	a.open = a.open && !o.Done
-	return tx.attr(top), tx.t.Set(key1(kindArea, uint64(o.Ino)), a.encode(nil))
+	a.Open = a.Open && !o.Done
+	return tx.attr(top), tx.t.Set(row.Key1(row.KindArea, uint64(o.Ino)), a.Encode(nil))
 }
 
 // openedAreas has all areas that are open, and some that were. So a new area does not read the rows of all others.
@@ -135,7 +85,7 @@ func (o *openedAreas) any(v View) (open bool, err error) {
 		o.loaded = err == nil
 	}
 	for ; err == nil && len(o.list) > 0; o.list = o.list[1:] {
-		if a, err := v.area(o.list[0]); err != nil || a != nil && a.open {
+		if a, err := v.AreaRow(o.list[0]); err != nil || a != nil && a.Open {
 			return true, err
 		}
 	}
@@ -145,62 +95,62 @@ func (o *openedAreas) any(v View) (open bool, err error) {
 // breach notes that an inode of an area may come to have names only outside of it, and of the areas above.
 func (tx *tx) breach(folder dfs.Ino) error {
 	for folder != 0 {
-		a, err := tx.v.area(folder)
-		if err != nil || a == nil || !a.whole {
+		a, err := tx.v.AreaRow(folder)
+		if err != nil || a == nil || !a.Whole {
 			return err
 		}
-		a.whole = false
-		if err := tx.t.Set(key1(kindArea, uint64(folder)), a.encode(nil)); err != nil {
+		a.Whole = false
+		if err := tx.t.Set(row.Key1(row.KindArea, uint64(folder)), a.Encode(nil)); err != nil {
 			return err
 		}
-		folder = a.above
+		folder = a.Above
 	}
 	return nil
 }
 
 // endArea removes the area and the quota of a folder that is being freed.
-func (tx *tx) endArea(folder *inode) error {
+func (tx *tx) endArea(folder *row.Inode) error {
 	if folder.Area != folder.Ino {
 		return nil
 	}
 	if err := tx.endLimit(folder.Ino); err != nil {
 		return err
 	}
-	k := key1(kindArea, uint64(folder.Ino))
+	k := row.Key1(row.KindArea, uint64(folder.Ino))
 	if err := tx.dropAreaRows(folder.Ino); err != nil {
 		return err
 	}
-	if tx.memo.rules&dfs.RuleQuotas == 0 && tx.memo.level < areaLevel {
+	if tx.memo.Rules&dfs.RuleQuotas == 0 && tx.memo.level < areaLevel {
 		return tx.t.Delete(k)
 	}
-	a, err := tx.v.area(folder.Ino)
+	a, err := tx.v.AreaRow(folder.Ino)
 	if err == nil {
-		err = tx.dropQuota(QuotaID{FolderQuota, uint64(folder.Ino)})
+		err = tx.dropQuota(QuotaID{Kind: FolderQuota, Number: uint64(folder.Ino)})
 	}
-	if err != nil || a == nil || a.above == 0 {
+	if err != nil || a == nil || a.Above == 0 {
 		return errors.Join(err, tx.t.Delete(k))
 	}
-	return tx.t.Set(k, (&area{above: a.above, gone: true}).encode(nil))
+	return tx.t.Set(k, (&row.Area{Above: a.Above, Gone: true}).Encode(nil))
 }
 
-// enter gives the inode to an area. Its times stay.
-func (in *inode) enter(folder dfs.Ino) {
+// enterArea gives the inode to an area. Its times stay.
+func enterArea(in *row.Inode, folder dfs.Ino) {
 	in.Area = folder
 	in.Change++
-	in.dirty = true
+	in.Dirty = true
 }
 
 // number gives an inode to an area, if the area above has it.
-func (tx *tx) number(folder dfs.Ino, a *area, e Entrance) error {
+func (tx *tx) number(folder dfs.Ino, a *row.Area, e Entrance) error {
 	dir, err := tx.inode(e.Folder)
 	if err != nil || dir == nil || !dir.IsDir() || dir.Area != folder {
 		return err
 	}
-	b, err := tx.v.bucket(e.Folder, e.Name)
+	b, err := tx.v.Bucket(e.Folder, e.Name)
 	if err != nil {
 		return err
 	}
-	if i := b.find(e.Name); i < 0 || b.list[i].ino != e.Ino {
+	if i := b.Find(e.Name); i < 0 || b.List[i].Ino != e.Ino {
 		return nil
 	}
 	in, err := tx.inode(e.Ino)
@@ -208,41 +158,41 @@ func (tx *tx) number(folder dfs.Ino, a *area, e Entrance) error {
 		return err
 	}
 	if in.Area == in.Ino { // an area within this one
-		inner, err := tx.v.area(in.Ino)
-		if err != nil || inner == nil || inner.above != a.above {
+		inner, err := tx.v.AreaRow(in.Ino)
+		if err != nil || inner == nil || inner.Above != a.Above {
 			return err
 		}
-		inner.above, a.whole = folder, a.whole && inner.whole
-		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(key1(kindArea, uint64(in.Ino)), inner.encode(nil)))
+		inner.Above, a.Whole = folder, a.Whole && inner.Whole
+		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(row.Key1(row.KindArea, uint64(in.Ino)), inner.Encode(nil)))
 	}
-	if in.Area == a.above {
-		a.whole = a.whole && (in.IsDir() || in.Nlink == 1)
-		in.enter(folder)
+	if in.Area == a.Above {
+		a.Whole = a.Whole && (in.IsDir() || in.Nlink == 1)
+		enterArea(in, folder)
 	}
 	return nil
 }
 
 // outer returns the area of the folder that an inode is in.
-func (v View) outer(in *inode) (dfs.Ino, error) {
+func (v View) outer(in *row.Inode) (dfs.Ino, error) {
 	if in.Area != in.Ino {
 		return in.Area, nil
 	}
-	a, err := v.area(in.Ino)
+	a, err := v.AreaRow(in.Ino)
 	if err != nil || a == nil {
 		return 0, err
 	}
-	return a.above, nil
+	return a.Above, nil
 }
 
 // mayMove refuses to move an inode from one area to another. rename(2) fails in the same way between two file systems,
 // and mv(1) then copies.
-func (tx *tx) mayMove(in, from, to *inode) error {
+func (tx *tx) mayMove(in, from, to *row.Inode) error {
 	if from == to {
 		return nil
 	}
 	if tx.memo.level >= 9 && !in.IsDir() && from.Area == to.Area && in.Area != to.Area {
 		// A hard link from before the border has given the file to another area.
-		if a, err := tx.v.area(in.Area); err != nil || a == nil || !a.open {
+		if a, err := tx.v.AreaRow(in.Area); err != nil || a == nil || !a.Open {
 			return err
 		}
 	}
@@ -255,16 +205,16 @@ func (tx *tx) mayMove(in, from, to *inode) error {
 
 // mayCross allows a step between an area and the one above it while the leader is numbering what is in both folders. The
 // leader looks again until it finds no inode with an old number.
-func (tx *tx) mayCross(one, other dfs.Ino, folders ...*inode) error {
+func (tx *tx) mayCross(one, other dfs.Ino, folders ...*row.Inode) error {
 	for _, inner := range [...]dfs.Ino{one, other} {
-		a, err := tx.v.area(inner)
+		a, err := tx.v.AreaRow(inner)
 		if err != nil {
 			return err
 		}
-		if a == nil || !a.open || a.above != one && a.above != other {
+		if a == nil || !a.Open || a.Above != one && a.Above != other {
 			continue
 		}
-		top, all := &inode{Attr: dfs.Attr{Ino: inner}}, true
+		top, all := &row.Inode{Attr: dfs.Attr{Ino: inner}}, true
 		for _, dir := range folders {
 			above, err := tx.isAbove(top, dir)
 			if err != nil {
@@ -291,11 +241,11 @@ func (v View) Inside(area dfs.Ino, attr *dfs.Attr) (bool, error) {
 		if at == 0 {
 			return false, nil
 		}
-		a, err := v.area(at)
+		a, err := v.AreaRow(at)
 		if err != nil || a == nil {
 			return false, err
 		}
-		at = a.above
+		at = a.Above
 	}
 }
 
@@ -314,12 +264,12 @@ func (v View) root() dfs.Ino {
 	return dfs.RootIno
 }
 
-// visible refuses an inode outside the view's area.
-func (v View) visible(in *inode) error {
+// Visible refuses an inode outside the view's area.
+func (v View) Visible(in *row.Inode) error {
 	if v.within == 0 || in == nil {
 		return nil
 	}
-	if v.within.IsHidden() && v.snapshot == 0 {
+	if v.within.IsHidden() && v.SnapshotNumber == 0 {
 		return dfs.EACCES
 	}
 	inside, err := v.Inside(v.within.Real(), &in.Attr)
@@ -331,14 +281,14 @@ func (v View) visible(in *inode) error {
 
 // Area says whether a folder is an area, and whether all that it contains has its number.
 func (v View) Area(folder dfs.Ino) (is, numbered bool, err error) {
-	a, err := v.area(folder)
-	is = a != nil && !a.gone
-	return is, is && !a.open, err
+	a, err := v.AreaRow(folder)
+	is = a != nil && !a.Gone
+	return is, is && !a.Open, err
 }
 
 // HasAreas reports whether there is an area.
 func (v View) HasAreas() (has bool, err error) {
-	err = v.r.Scan(key0(kindArea), key0(kindArea+1), func(_, _ []byte) (bool, error) {
+	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(_, _ []byte) (bool, error) {
 		has = true
 		return false, nil
 	})
@@ -347,10 +297,10 @@ func (v View) HasAreas() (has bool, err error) {
 
 // OpenAreas lists the areas of which some content has an old number.
 func (v View) OpenAreas() (list []dfs.Ino, err error) {
-	err = v.r.Scan(key0(kindArea), key0(kindArea+1), func(k, b []byte) (bool, error) {
-		a, err := decodeArea(b)
-		if err == nil && a.open {
-			list = append(list, dfs.Ino(number(k, 0)))
+	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, b []byte) (bool, error) {
+		a, err := row.DecodeArea(b)
+		if err == nil && a.Open {
+			list = append(list, dfs.Ino(row.Number(k, 0)))
 		}
 		return true, err
 	})
@@ -359,13 +309,13 @@ func (v View) OpenAreas() (list []dfs.Ino, err error) {
 
 // Unnumbered lists at most limit names in an area whose inodes have the number of the area above.
 func (v View) Unnumbered(folder dfs.Ino, limit int) (list []Entrance, err error) {
-	a, err := v.area(folder)
+	a, err := v.AreaRow(folder)
 	if err != nil || a == nil {
 		return nil, err
 	}
-	err = v.walkArea(folder, func(dir dfs.Ino, name string, in *inode) (bool, error) {
+	err = v.walkArea(folder, func(dir dfs.Ino, name string, in *row.Inode) (bool, error) {
 		outer, err := v.outer(in)
-		if err == nil && outer == a.above {
+		if err == nil && outer == a.Above {
 			list = append(list, Entrance{Folder: dir, Name: name, Ino: in.Ino})
 		}
 		return len(list) < limit, err
@@ -375,7 +325,7 @@ func (v View) Unnumbered(folder dfs.Ino, limit int) (list []Entrance, err error)
 
 // EachPacked calls fn for the extents of an area's files that may share their record with other files, until fn fails.
 func (v View) EachPacked(folder dfs.Ino, fn func(dfs.FileExtent) error) error {
-	return v.walkArea(folder, func(_ dfs.Ino, _ string, in *inode) (bool, error) {
+	return v.walkArea(folder, func(_ dfs.Ino, _ string, in *row.Inode) (bool, error) {
 		if !in.IsFile() || in.Area != folder {
 			return true, nil
 		}
@@ -395,25 +345,25 @@ func (v View) EachPackedOf(file, folder dfs.Ino, fn func(dfs.FileExtent) error) 
 
 // walkArea calls fn for each name in an area, until it returns false. A folder comes before what it contains. The walk
 // leaves out what areas within this one contain.
-func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *inode) (more bool, err error)) error {
+func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) (more bool, err error)) error {
 	more := true
 	for todo := []dfs.Ino{folder}; len(todo) > 0 && more; {
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
-		err := v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
-			names, err := decodeDentries(b)
+		err := v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
+			names, err := row.DecodeDentries(b)
 			if err != nil {
 				return false, err
 			}
 			for _, e := range names {
-				in, err := v.inode(e.ino)
+				in, err := v.InodeRow(e.Ino)
 				if err == nil && in == nil {
-					err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.name, e.ino)
+					err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
 				}
 				if err != nil {
 					return false, err
 				}
-				if more, err = fn(dir, e.name, in); err != nil || !more {
+				if more, err = fn(dir, e.Name, in); err != nil || !more {
 					return false, err
 				}
 				if in.IsDir() && in.Area != in.Ino {
@@ -427,19 +377,4 @@ func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *ino
 		}
 	}
 	return nil
-}
-
-// readAreas checks the rows of areas.
-func (c *checker) readAreas() {
-	c.each(kindArea, 1, func(k, b []byte) error {
-		folder := dfs.Ino(number(k, 0))
-		if a, err := decodeArea(b); err != nil || a.gone {
-			return err
-		}
-		in, err := c.v.inode(folder)
-		if err == nil && (in == nil || !in.IsDir() || in.Area != folder) {
-			c.ino(folder, "is an area, and no folder with its own number")
-		}
-		return err
-	})
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // areaStep numbers some of what an area contains, as the leader does it. It reports whether the area is done.

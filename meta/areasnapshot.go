@@ -10,36 +10,14 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file stores the snapshots of areas. No command and no request reads those of other areas.
 
-// The tables in the rows of kindAreaHistory. The table is the first number of a key.
-const (
-	tableSnapshot = 1 + iota // area, slot -> snapshot
-	tableNumber              // number of a snapshot -> its area, its slot and its frame
-	tablePath                // hash of a path, number -> marker: the snapshot's folder had that path
-	tableRemoved             // number -> marker: Sweep has to free its old rows
-	tableBand                // area -> band
-	tableSchedule            // area -> schedule
-	tableChanged             // area -> marker: it has changed since its last scheduled snapshot
-	tableReady               // area -> the last snapshot before all of it had its number
-	tableTrimmed             // number -> the key of the index from which on Sweep has to look at its old rows
-	tableRecount             // 0 -> the key of an extent from which on Sweep has to count old rows
-	tableHeir                // first folder of a family, heir -> marker
-)
-
-func areaKey(table uint64, numbers ...uint64) []byte {
-	k := key1(kindAreaHistory, table)
-	for _, n := range numbers {
-		k = binary.BigEndian.AppendUint64(k, n)
-	}
-	return k
-}
-
 // eachIn calls fn for the rows of a table whose first number is above a bound, until fn returns false or an error.
 func (v View) eachIn(table, above uint64, fn func(n uint64, b []byte) (bool, error)) error {
-	return v.r.Scan(areaKey(table, above+1), areaKey(table+1), func(k, b []byte) (bool, error) { return fn(number(k, 1), b) })
+	return v.Rows.Scan(row.AreaKey(table, above+1), row.AreaKey(table+1), func(k, b []byte) (bool, error) { return fn(row.Number(k, 1), b) })
 }
 
 // Snapshots that can have the same inode need different slots. So each area takes its slots from one band, which no area
@@ -54,45 +32,33 @@ const (
 	AreaSnapshotsMax = 500
 )
 
-// band is the row of an area that has had snapshots, or has such an area below it.
-type band struct {
-	own, below byte   // a bit for each band
-	next       uint64 // the slot in the band to try next. Mounts may remember the slot of a removed snapshot for a while
-}
-
-func decodeBand(b []byte) (band, error) {
-	d := decode("band", b)
-	r := band{own: d.Byte(), below: d.Byte(), next: d.Uvarint()}
-	return r, d.Done()
-}
-
-func (v View) band(area dfs.Ino) (band, error) {
-	b, err := v.r.Get(areaKey(tableBand, uint64(area)))
+func (v View) band(area dfs.Ino) (row.Band, error) {
+	b, err := v.Rows.Get(row.AreaKey(row.TableBand, uint64(area)))
 	if err != nil || b == nil {
-		return band{}, err
+		return row.Band{}, err
 	}
-	return decodeBand(b)
+	return row.DecodeBand(b)
 }
 
-func (tx *tx) putBand(area dfs.Ino, b band) error {
-	return tx.t.Set(areaKey(tableBand, uint64(area)), binary.AppendUvarint([]byte{rowVersion, b.own, b.below}, b.next))
+func (tx *tx) putBand(area dfs.Ino, b row.Band) error {
+	return tx.t.Set(row.AreaKey(row.TableBand, uint64(area)), binary.AppendUvarint([]byte{row.Version, b.Own, b.Below}, b.Next))
 }
 
 // noteBelow tells an area and those above it that some bands are in use below them.
 func (tx *tx) noteBelow(area dfs.Ino, bands byte) error {
-	return tx.v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+	return tx.v.EachAbove(area, func(at dfs.Ino) (bool, error) {
 		b, err := tx.v.band(at)
-		if err != nil || b.below&bands == bands {
+		if err != nil || b.Below&bands == bands {
 			return true, err
 		}
-		b.below |= bands
+		b.Below |= bands
 		return true, tx.putBand(at, b)
 	})
 }
 
 // nestArea notes that a new area has come between an area and the one above it.
 func (tx *tx) nestArea(inner, outer dfs.Ino) error {
-	if tx.memo.rules&RuleAreaHistory == 0 {
+	if tx.memo.Rules&RuleAreaHistory == 0 {
 		return nil
 	}
 	delete(tx.memo.areas, inner)
@@ -100,27 +66,27 @@ func (tx *tx) nestArea(inner, outer dfs.Ino) error {
 	if err != nil {
 		return err
 	}
-	return tx.noteBelow(outer, b.own|b.below)
+	return tx.noteBelow(outer, b.Own|b.Below)
 }
 
 // takeBand returns the band of an area, and gives it one if it has none. It fails with ELOOP when none is left.
-func (tx *tx) takeBand(area dfs.Ino) (band, error) {
+func (tx *tx) takeBand(area dfs.Ino) (row.Band, error) {
 	b, err := tx.v.band(area)
-	if err != nil || b.own != 0 {
+	if err != nil || b.Own != 0 {
 		return b, err
 	}
-	if b.own, err = tx.v.freeBand(area, b.below); err != nil {
+	if b.Own, err = tx.v.freeBand(area, b.Below); err != nil {
 		return b, err
 	}
-	above, err := tx.v.areaAbove(area)
-	return b, cmp.Or(err, tx.noteBelow(above, b.own), tx.putBand(area, b))
+	above, err := tx.v.AreaAbove(area)
+	return b, cmp.Or(err, tx.noteBelow(above, b.Own), tx.putBand(area, b))
 }
 
 // freeBand returns a band that is not among those used, and that neither an area nor one above it has. It fails with ELOOP.
 func (v View) freeBand(area dfs.Ino, used byte) (byte, error) {
-	err := v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+	err := v.EachAbove(area, func(at dfs.Ino) (bool, error) {
 		other, err := v.band(at)
-		used |= other.own
+		used |= other.Own
 		return true, err
 	})
 	free := (used + 1) &^ used
@@ -137,10 +103,10 @@ func (tx *tx) takeSlot(s *Snapshot) error {
 		return err
 	}
 	for range bandSlots {
-		s.slot = bandFirst + dfs.Slot(bits.TrailingZeros8(b.own)*bandSlots) + dfs.Slot(b.next)
-		b.next = (b.next + 1) % bandSlots
-		whole, wholeErr := tx.v.inSlot(s.slot) // of a lower level
-		own, err := tx.v.ownInSlot(s.Area, s.slot)
+		s.OwnSlot = bandFirst + dfs.Slot(bits.TrailingZeros8(b.Own)*bandSlots) + dfs.Slot(b.Next)
+		b.Next = (b.Next + 1) % bandSlots
+		whole, wholeErr := tx.v.InSlot(s.OwnSlot) // of a lower level
+		own, err := tx.v.ownInSlot(s.Area, s.OwnSlot)
 		if err = cmp.Or(err, wholeErr); err != nil {
 			return err
 		}
@@ -151,56 +117,39 @@ func (tx *tx) takeSlot(s *Snapshot) error {
 	return dfs.EMLINK
 }
 
-// ownInSlot is inSlot for the snapshots of an area.
+// ownInSlot is InSlot for the snapshots of an area.
 func (v View) ownInSlot(area dfs.Ino, slot dfs.Slot) (Snapshot, error) {
-	b, err := v.r.Get(areaKey(tableSnapshot, uint64(area), uint64(slot)))
+	b, err := v.Rows.Get(row.AreaKey(row.TableSnapshot, uint64(area), uint64(slot)))
 	if err != nil || b == nil {
 		return Snapshot{}, err
 	}
-	return decodeSnapshot(b)
+	return row.DecodeSnapshot(b)
 }
 
-// aboveInSlot is inSlot for the snapshots of an area and of those above it.
-func (v View) aboveInSlot(area dfs.Ino, slot dfs.Slot) (s Snapshot, err error) {
-	err = v.eachAbove(area, func(at dfs.Ino) (_ bool, err error) {
+// AboveInSlot is InSlot for the snapshots of an area and of those above it.
+func (v View) AboveInSlot(area dfs.Ino, slot dfs.Slot) (s Snapshot, err error) {
+	err = v.EachAbove(area, func(at dfs.Ino) (_ bool, err error) {
 		s, err = v.ownInSlot(at, slot)
 		return s.Number == 0, err
 	})
 	return s, err
 }
 
-// numbered is a row of tableNumber.
-type numbered struct {
-	area  dfs.Ino
-	slot  dfs.Slot
-	frame frame
-}
-
-func (n *numbered) encode(b []byte) []byte {
-	return n.frame.append(binary.AppendUvarint(encodeNumber(b, uint64(n.area)), uint64(n.slot)))
-}
-
-func decodeNumbered(b []byte) (numbered, error) {
-	d := decode("number of a snapshot", b)
-	n := numbered{area: dfs.Ino(d.Uvarint()), slot: dfs.Slot(d.Uvarint32()), frame: readFrame(&d)}
-	return n, d.Done()
-}
-
-func (v View) numbered(number uint64) (numbered, error) {
-	b, err := v.r.Get(areaKey(tableNumber, number))
+func (v View) numbered(number uint64) (row.Numbered, error) {
+	b, err := v.Rows.Get(row.AreaKey(row.TableNumber, number))
 	if err != nil || b == nil {
-		return numbered{}, err
+		return row.Numbered{}, err
 	}
-	return decodeNumbered(b)
+	return row.DecodeNumbered(b)
 }
 
-// areaSnapshot reads the snapshot of an area by its number, also a removed one. Its number is 0 when there is none.
-func (v View) areaSnapshot(number uint64) (Snapshot, error) {
+// AreaSnapshot reads the snapshot of an area by its number, also a removed one. Its number is 0 when there is none.
+func (v View) AreaSnapshot(number uint64) (Snapshot, error) {
 	n, err := v.numbered(number)
-	if err != nil || n.area == 0 {
+	if err != nil || n.Area == 0 {
 		return Snapshot{}, err
 	}
-	return v.ownInSlot(n.area, n.slot)
+	return v.ownInSlot(n.Area, n.Slot)
 }
 
 // AreaSnapshots lists the snapshots of one area, the oldest first. Area 0 is the whole file system.
@@ -208,14 +157,14 @@ func (v View) AreaSnapshots(area dfs.Ino) ([]Snapshot, error) {
 	if area == 0 {
 		return v.Snapshots()
 	}
-	return v.snapshotsIn(areaKey(tableSnapshot, uint64(area)), areaKey(tableSnapshot, uint64(area)+1), false)
+	return v.snapshotsIn(row.AreaKey(row.TableSnapshot, uint64(area)), row.AreaKey(row.TableSnapshot, uint64(area)+1), false)
 }
 
 // AllAreaSnapshots lists at most limit snapshots of areas whose numbers are above a bound, the oldest first.
 func (v View) AllAreaSnapshots(above uint64, limit int) (list []Snapshot, err error) {
-	err = v.eachIn(tableNumber, above, func(number uint64, _ []byte) (bool, error) {
-		s, err := v.areaSnapshot(number)
-		if !s.removed {
+	err = v.eachIn(row.TableNumber, above, func(number uint64, _ []byte) (bool, error) {
+		s, err := v.AreaSnapshot(number)
+		if !s.Removed {
 			list = append(list, s)
 		}
 		return len(list) < limit, err
@@ -227,7 +176,7 @@ func (v View) AllAreaSnapshots(above uint64, limit int) (list []Snapshot, err er
 func (v View) SnapshotAreas() (list []dfs.Ino, err error) {
 	for last, found := uint64(0), true; found && err == nil; {
 		found = false
-		err = v.eachIn(tableSnapshot, last, func(area uint64, _ []byte) (bool, error) {
+		err = v.eachIn(row.TableSnapshot, last, func(area uint64, _ []byte) (bool, error) {
 			last, found, list = area, true, append(list, dfs.Ino(area))
 			return false, nil
 		})
@@ -238,7 +187,7 @@ func (v View) SnapshotAreas() (list []dfs.Ino, err error) {
 // SnapshotsOf lists the snapshots that have the inodes of an area, the oldest first. Several may have the same
 // name. Then the snapshot of the nearest area keeps that name, and the others show their aliases.
 func (v View) SnapshotsOf(area dfs.Ino) (list []Snapshot, err error) {
-	var gaps []gap
+	var gaps []row.Gap
 	add := func(at dfs.Ino) (bool, error) {
 		own, err := v.AreaSnapshots(at)
 		list = append(list, slices.DeleteFunc(own, func(s Snapshot) bool { return s.Scheduled() && gapOf(gaps, s.Number) >= 0 })...)
@@ -246,10 +195,10 @@ func (v View) SnapshotsOf(area dfs.Ino) (list []Snapshot, err error) {
 			return false, err
 		}
 		schedule, err := v.Schedule(at)
-		gaps = append(gaps, schedule.gaps...)
+		gaps = append(gaps, schedule.Gaps...)
 		return true, err
 	}
-	if err = v.eachAbove(area, add); err == nil {
+	if err = v.EachAbove(area, add); err == nil {
 		_, err = add(0)
 	}
 	return distinct(list), err
@@ -268,7 +217,7 @@ func (v View) SnapshotsFor(p Target) ([]Snapshot, error) {
 		return nil, err
 	}
 	above := map[dfs.Ino]bool{}
-	err = v.eachAbove(deepest.Area, func(at dfs.Ino) (bool, error) {
+	err = v.EachAbove(deepest.Area, func(at dfs.Ino) (bool, error) {
 		own, err := v.AreaSnapshots(at)
 		list, above[at] = append(list, own...), true
 		return true, err
@@ -276,16 +225,16 @@ func (v View) SnapshotsFor(p Target) ([]Snapshot, error) {
 	names := p.fromRoot()
 	for i := 1; err == nil && i <= len(names); i++ {
 		path := "/" + strings.Join(names[:i], "/")
-		err = v.r.Scan(areaKey(tablePath, hashName(path)), areaKey(tablePath, hashName(path)+1), func(k, _ []byte) (bool, error) {
-			s, err := v.areaSnapshot(number(k, 2))
-			if s.Path == path && !s.removed && !above[s.Area] {
+		err = v.Rows.Scan(row.AreaKey(row.TablePath, row.HashName(path)), row.AreaKey(row.TablePath, row.HashName(path)+1), func(k, _ []byte) (bool, error) {
+			s, err := v.AreaSnapshot(row.Number(k, 2))
+			if s.Path == path && !s.Removed && !above[s.Area] {
 				list = append(list, s)
 			}
 			return true, err
 		})
 	}
 	list = slices.DeleteFunc(list, func(s Snapshot) bool {
-		if !s.partial {
+		if !s.Partial {
 			return false
 		}
 		_, why := v.Then(s.Number, p) // the next read reports a broken store
@@ -297,29 +246,26 @@ func (v View) SnapshotsFor(p Target) ([]Snapshot, error) {
 	return distinct(list), err
 }
 
-// alias names a snapshot where another one has its name.
-func (s *Snapshot) alias() string { return fmt.Sprintf("@snapshot-%d", s.Number) }
-
 // distinct gives each snapshot its alias whose name comes earlier in the list, and sorts the list by age.
 func distinct(list []Snapshot) []Snapshot {
 	seen := make(map[string]bool, len(list))
 	for i := range list {
 		if s := &list[i]; seen[s.Name] {
-			s.Name = s.alias()
+			s.Name = s.Alias()
 		} else {
 			seen[s.Name] = true
 		}
 	}
-	slices.SortFunc(list, byNumber)
+	slices.SortFunc(list, ByNumber)
 	return list
 }
 
 // AreaPath is Path for an area. It reads the other names of the folders above only if the area has moved since its last snapshot,
 // and likely lacks a name of its path.
 func (v View) AreaPath(area dfs.Ino, likely ...string) (string, error) {
-	_, b, err := v.r.Last(areaKey(tableSnapshot, uint64(area)), areaKey(tableSnapshot, uint64(area)+1))
+	_, b, err := v.Rows.Last(row.AreaKey(row.TableSnapshot, uint64(area)), row.AreaKey(row.TableSnapshot, uint64(area)+1))
 	if err == nil && b != nil {
-		s, err := decodeSnapshot(b)
+		s, err := row.DecodeSnapshot(b)
 		if a, walkErr := v.Walk(dfs.RootIno, s.Path); err != nil || walkErr == nil && a.Ino == area {
 			return s.Path, err
 		}
@@ -350,35 +296,33 @@ func (tx *tx) putAreaSnapshot(s *Snapshot) error {
 		return dfs.ENAMETOOLONG
 	}
 	top, err := tx.v.Walk(dfs.RootIno, s.Path)
-	if err != nil && !isVerdict(err) {
+	if err != nil && !IsVerdict(err) {
 		return err
 	}
 	if top.Ino != s.Area || s.Path != "/"+strings.Join(namesOf(s.Path), "/") {
 		return dfs.EAGAIN
 	}
-	n := numbered{area: s.Area}
-	if n.frame, err = tx.v.frameAbove(s.Area); err != nil {
+	n := row.Numbered{Area: s.Area}
+	if n.Frame, err = tx.v.frameAbove(s.Area); err != nil {
 		return err
 	}
 	if err := tx.takeSlot(s); err != nil {
 		return err
 	}
-	tx.memo.lastSnapshot++
-	s.Number, n.slot = tx.memo.lastSnapshot, s.slot
+	tx.memo.LastSnapshot++
+	s.Number, n.Slot = tx.memo.LastSnapshot, s.OwnSlot
 	delete(tx.memo.areas, s.Area)
 	if s.Scheduled() {
 		err = tx.markChanged(s.Area, false)
 	}
-	return errors.Join(err, tx.putSnapshot(s), tx.t.Set(areaKey(tableNumber, s.Number), n.encode(nil)), tx.t.Set(s.pathKey(), markerRow),
+	return errors.Join(err, tx.putSnapshot(s), tx.t.Set(row.AreaKey(row.TableNumber, s.Number), n.Encode(nil)), tx.t.Set(s.PathKey(), row.Marker),
 		tx.use(dfs.RuleSnapshots|RuleAreaHistory))
 }
 
-func (s *Snapshot) pathKey() []byte { return areaKey(tablePath, hashName(s.Path), s.Number) }
-
 // nextRemoved returns the oldest removed snapshot of an area. Its number is 0 when there is none.
 func (v View) nextRemoved() (s Snapshot, err error) {
-	err = v.eachIn(tableRemoved, 0, func(number uint64, _ []byte) (_ bool, err error) {
-		if s, err = v.areaSnapshot(number); err == nil && !s.removed {
+	err = v.eachIn(row.TableRemoved, 0, func(number uint64, _ []byte) (_ bool, err error) {
+		if s, err = v.AreaSnapshot(number); err == nil && !s.Removed {
 			err = fmt.Errorf("meta: snapshot %d is to be swept, and is not removed", number)
 		}
 		return false, err
@@ -386,80 +330,10 @@ func (v View) nextRemoved() (s Snapshot, err error) {
 	return s, err
 }
 
-// decodeAreaHistory reads a row of any table.
-func decodeAreaHistory(k, b []byte) (any, error) {
-	lengths := map[uint64]int{tableSnapshot: 3, tablePath: 3, tableHeir: 3}
-	if len(k) < 9 || len(k) != 1+8*max(2, lengths[number(k, 0)]) {
-		return nil, errors.New("the key has the wrong length")
-	}
-	switch number(k, 0) {
-	case tableSnapshot:
-		return decodeSnapshot(b)
-	case tableNumber:
-		return decodeNumbered(b)
-	case tableBand:
-		return decodeBand(b)
-	case tableSchedule:
-		return decodeSchedule(dfs.Ino(number(k, 1)), b)
-	case tableReady:
-		return decodeNumber("ready", b)
-	case tableTrimmed, tableRecount:
-		return decodePurging(b)
-	case tablePath, tableRemoved, tableChanged, tableHeir:
-		return nil, nil
-	}
-	return nil, errors.New("the table is unknown")
-}
-
-// readAreaSnapshots checks that the tables agree, and that no two snapshots of one inode share a slot.
-func (c *checker) readAreaSnapshots(m *Memo) {
-	var want, got [tableHeir + 1]int
-	c.each(kindAreaHistory, 2, func(k, b []byte) error {
-		row, err := decodeAreaHistory(k, b)
-		if err != nil {
-			return err
-		}
-		if got[number(k, 0)]++; number(k, 0) == tableHeir {
-			return c.readHeir(k)
-		}
-		s, is := row.(Snapshot)
-		if !is {
-			return nil
-		}
-		want[tableNumber]++
-		want[tablePath]++
-		markers := [][]byte{s.pathKey()}
-		if s.removed {
-			want[tableRemoved]++
-			markers = append(markers, areaKey(tableRemoved, s.Number))
-		}
-		for _, marker := range markers {
-			if b, err := c.v.r.Get(marker); err != nil || b == nil {
-				c.other("snapshot %d lacks its row %x", s.Number, marker)
-			}
-		}
-		if found, err := c.v.areaSnapshot(s.Number); err != nil || found.Number != s.Number || s.Number > m.lastSnapshot {
-			c.other("the number of snapshot %d does not lead to it", s.Number)
-		}
-		above, err := c.v.areaAbove(s.Area)
-		other, otherErr := c.v.aboveInSlot(above, s.slot)
-		whole, wholeErr := c.v.inSlot(s.slot)
-		if n := max(other.Number, whole.Number); n != 0 {
-			c.other("snapshots %d and %d share a slot", s.Number, n)
-		}
-		return cmp.Or(err, otherErr, wholeErr)
-	})
-	for _, table := range []int{tableNumber, tablePath, tableRemoved} {
-		if got[table] > want[table] {
-			c.other("table %d has %d rows of snapshots that are gone", table, got[table]-want[table])
-		}
-	}
-}
-
 // dropAreaRows ends the schedule of an area whose folder is being freed. Its snapshots stay.
 func (tx *tx) dropAreaRows(area dfs.Ino) error {
-	if tx.memo.rules&RuleAreaHistory == 0 {
+	if tx.memo.Rules&RuleAreaHistory == 0 {
 		return nil
 	}
-	return errors.Join(tx.t.Delete(areaKey(tableBand, uint64(area))), tx.endSchedule(area))
+	return errors.Join(tx.t.Delete(row.AreaKey(row.TableBand, uint64(area))), tx.endSchedule(area))
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"cmp"
@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 var manyAreas = flag.Int("areas", 100, "areas with ten snapshots each")
@@ -33,14 +36,14 @@ func (m *areaModel) top(snapshot uint64) dfs.Ino {
 }
 
 func (h *history) beginAreas() {
-	h.own(&SetLevel{Level: areaLevel})
+	h.own(&SetLevel{Level: AreaLevel})
 	h.areas = &areaModel{own: map[dfs.Ino]bool{}, tops: map[uint64]dfs.Ino{}, trimmed: map[uint64]map[dfs.Ino]string{}}
 }
 
 // readyAreas lists the areas that have a path.
 func (h *history) readyAreas() (list []dfs.Ino) {
 	for _, ino := range h.inodes {
-		if path, _ := h.view().Path(ino); path != "" && h.view().readyArea(ino) == nil {
+		if path, _ := h.view().Path(ino); path != "" && h.view().ReadyArea(ino) == nil {
 			list = append(list, ino)
 		}
 	}
@@ -58,7 +61,7 @@ func (h *history) without(area dfs.Ino, out func(dfs.Ino) bool) string {
 	defer func() { h.areas.hide = nil }()
 	h.areas.hide = func(a *dfs.Attr) bool {
 		at := a.Area
-		for ; at != area && at != 0 && !out(at); at, _ = h.view().areaAbove(at) {
+		for ; at != area && at != 0 && !out(at); at, _ = h.view().AreaAbove(at) {
 		}
 		return at != area
 	}
@@ -143,7 +146,7 @@ func (h *history) removeTree(dir dfs.Ino) {
 			h.own(&Reap{Inodes: h.do(&Unlink{Parent: dir, Name: e.Name}).Orphaned})
 		}
 	}
-	name, _ := h.view().nameIn(list.Parent, dir)
+	name, _ := h.view().NameIn(list.Parent, dir)
 	h.own(&Reap{Inodes: h.do(&Rmdir{Parent: list.Parent, Name: name}).Orphaned})
 	if is, _, _ := h.view().Area(dir); !is && h.areas != nil {
 		delete(h.areas.own, dir)
@@ -156,8 +159,8 @@ func (h *history) areaRowsLeft() (n int) {
 	for _, s := range list {
 		h.own(&PutSchedule{Area: s.Area})
 	}
-	_ = h.table.Scan(key0(kindAreaHistory), key0(kindAreaHistory+1), func(k, _ []byte) (bool, error) {
-		if table := number(k, 0); table != tableBand && table != tableReady && table != tableHeir {
+	_ = h.table.Scan(row.Key0(row.KindAreaHistory), row.Key0(row.KindAreaHistory+1), func(k, _ []byte) (bool, error) {
+		if table := row.Number(k, 0); table != row.TableBand && table != row.TableReady && table != row.TableHeir {
 			n++
 		}
 		return true, nil
@@ -170,7 +173,7 @@ type folders struct{ *history }
 
 func newFolders(t *testing.T) folders {
 	f := folders{newHistory(t, 1)}
-	f.bench = newBenchHash(t, hashName)
+	f.bench = newBenchHash(t, row.HashName)
 	f.beginAreas()
 	return f
 }
@@ -269,12 +272,12 @@ func TestHistoryOfLowerLevelsIsCounted(t *testing.T) {
 	a := f.newArea(dfs.RootIno, "a")
 	outside, inside := f.make(dfs.RootIno, "f", 0o644), f.make(a, "f", 0o644)
 	f.write(outside, 3)
-	for i := range uint64(sweepMax + 10) {
+	for i := range uint64(SweepMax + 10) {
 		f.commit(FileCommit{Ino: inside}, 2*i, []int{1})
 	}
 	f.copies[f.snap(0, "s", "root").Number] = f.tree(f.view(), dfs.RootIno, true)
 	f.write(outside, 3)
-	f.own(&Reap{Inodes: f.do(&Unlink{Parent: a, Name: "f"}).Orphaned, ExtentsMax: reapMost})
+	f.own(&Reap{Inodes: f.do(&Unlink{Parent: a, Name: "f"}).Orphaned, ExtentsMax: ReapMost})
 	f.wantHistory(nil)
 	f.beginAreas()
 	if counted, _ := f.view().HistoryCounted(); counted {
@@ -284,7 +287,7 @@ func TestHistoryOfLowerLevelsIsCounted(t *testing.T) {
 	if counted, _ := f.view().HistoryCounted(); !counted {
 		t.Error("not counted")
 	}
-	f.wantHistory(map[dfs.Ino]uint64{0: 3, a: sweepMax + 10})
+	f.wantHistory(map[dfs.Ino]uint64{0: 3, a: SweepMax + 10})
 	f.compare()
 }
 
@@ -330,7 +333,7 @@ func TestHiddenFolderHasTheSnapshotsOfAllAreasAbove(t *testing.T) {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	for i, s := range []Snapshot{first, late, whole} {
-		name := []string{"daily", "late", whole.alias()}[i]
+		name := []string{"daily", "late", whole.Alias()}[i]
 		link, err := f.view().Lookup(dfs.Cred{}, hidden, s.Time.Time().UTC().Format("@2006-01-02T15:04:05.000000000Z"))
 		target, _ := f.view().Readlink(link.Ino)
 		a, _ := f.view().Lookup(dfs.Cred{}, hidden, name)
@@ -338,7 +341,7 @@ func TestHiddenFolderHasTheSnapshotsOfAllAreasAbove(t *testing.T) {
 			t.Errorf("%s is listed as %s, is snapshot %d, and its time leads to %q: %v", name, list.Entries[i].Name, a.Change, target, err)
 		}
 	}
-	if _, err := f.view().Within(other).Readlink(first.link()); !errors.Is(err, dfs.EACCES) {
+	if _, err := f.view().Within(other).Readlink(SnapshotLink(&first)); !errors.Is(err, dfs.EACCES) {
 		t.Errorf("a mount of another area reads the name: %v", err)
 	}
 	f.check()
@@ -418,7 +421,7 @@ func TestManyAreasCostEachOtherNothing(t *testing.T) {
 			path, err := v.AreaPath(fresh, "", "mnt", "0", "fresh")
 			return cmp.Or(err, f.own(&PutSnapshot{Name: "n", By: "root", Area: fresh, Path: path}).Errno.Err())
 		})
-		if problems := len(check(f.view())); problems > 0 {
+		if problems := len(query.CheckView(f.view())); problems > 0 {
 			t.Errorf("%d problems", problems)
 		}
 		return costs
@@ -443,7 +446,7 @@ func TestReadInASnapshotPassesFewOldRows(t *testing.T) {
 	for _, s := range []Snapshot{all[0], all[versions/2], all[versions-1]} {
 		rows := 0
 		list, _, err := NewView(counting{f.table, &rows}).At(s.Number).Extents(file, 0, 4)
-		if err != nil || len(list) != 4 || rows > oldPageFirst*(oldVersions+4)+20 {
+		if err != nil || len(list) != 4 || rows > OldPageFirst*(OldVersions+4)+20 {
 			t.Errorf("snapshot %s: %d rows for %d extents: %v", s.Name, rows, len(list), err)
 		}
 		if list, _, _ = f.view().At(s.Number).Extents(file, 0, 2*extents); len(list) != extents || list[extents-1].Record-list[0].Record != (extents-1)*dfs.PageBytes {

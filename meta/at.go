@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // At returns a view of a snapshot, with the permissions of its time. If the snapshot is gone, its reads fail with ESTALE.
@@ -12,37 +13,37 @@ import (
 func (v View) At(number uint64) View {
 	s, err := v.Snapshot(number)
 	if err != nil {
-		v.r = failing{err}
+		v.Rows = failing{err}
 		return v
 	}
-	return v.of(&s)
+	return v.Of(&s)
 }
 
-// of is At for a snapshot that the caller has read.
-func (v View) of(s *Snapshot) View {
-	if v = v.asOf(s.Number); s.Area != 0 || s.partial {
-		v.scope = &scope{*s, map[dfs.Ino]bool{}}
+// Of is At for a snapshot that the caller has read.
+func (v View) Of(s *Snapshot) View {
+	if v = v.asOf(s.Number); s.Area != 0 || s.Partial {
+		v.Scope = &scope{*s, map[dfs.Ino]bool{}}
 	}
 	return v
 }
 
 // asOf returns a view of the rows as of a number. It is right only for the inodes that a snapshot with this number has.
 func (v View) asOf(number uint64) View {
-	v.r, v.snapshot = at{v.r, number}, number
+	v.Rows, v.SnapshotNumber = at{v.Rows, number}, number
 	return v
 }
 
 // present returns the view of today's rows.
 func (v View) present() View {
-	if a, is := v.r.(at); is {
-		v.r, v.snapshot, v.scope, v.today = a.now, 0, nil, nil
+	if a, is := v.Rows.(at); is {
+		v.Rows, v.SnapshotNumber, v.Scope, v.today = a.now, 0, nil, nil
 	}
 	return v
 }
 
 // isTop reports whether the view has nothing above a folder.
 func (v View) isTop(folder dfs.Ino) bool {
-	return folder == v.root() || v.scope != nil && folder == v.scope.Area
+	return folder == v.root() || v.Scope != nil && folder == v.Scope.Area
 }
 
 // failing is a Reader that has only an error.
@@ -59,19 +60,19 @@ type at struct {
 }
 
 // has reports whether the snapshot has a present row.
-func (a at) has(row []byte) bool {
-	born, _ := cutBorn(row)
-	return row != nil && born < a.snapshot
+func (a at) has(stored []byte) bool {
+	born, _ := row.CutBorn(stored)
+	return stored != nil && born < a.snapshot
 }
 
 // Get implements Reader.
 func (a at) Get(k []byte) ([]byte, error) {
-	row, err := a.now.Get(k)
-	if err != nil || !keptKind(k[0]) || a.has(row) {
-		return row, err
+	stored, err := a.now.Get(k)
+	if err != nil || !row.KeptKind(k[0]) || a.has(stored) {
+		return stored, err
 	}
 	var found []byte
-	err = a.now.Scan(oldKey(k, a.snapshot), oldKey(k, math.MaxUint64), func(_, old []byte) (bool, error) {
+	err = a.now.Scan(row.OldKey(k, a.snapshot), row.OldKey(k, math.MaxUint64), func(_, old []byte) (bool, error) {
 		if a.has(old) {
 			found = bytes.Clone(old)
 		}
@@ -87,12 +88,10 @@ const (
 	oldVersions  = 8   // old rows of one key that it passes before it seeks
 )
 
-type keyed struct{ k, row []byte }
-
 // Scan implements Reader. It merges present rows with a page of old ones at a time. Its work grows with the keys that the caller
 // passes, and not with later keys, or with the versions that other snapshots have.
 func (a at) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
-	if !keptKind(lo[0]) {
+	if !row.KeptKind(lo[0]) {
 		return a.now.Scan(lo, hi, fn)
 	}
 	for more, keys := true, oldPageFirst; more && bytes.Compare(lo, hi) < 0; keys = min(2*keys, oldPage) {
@@ -109,16 +108,16 @@ func (a at) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
 }
 
 // page returns the snapshot's old rows among so many keys from lo on, and the key after these.
-func (a at) page(lo, hi []byte, keys int) (old []keyed, end []byte, err error) {
+func (a at) page(lo, hi []byte, keys int) (old []row.Keyed, end []byte, err error) {
 	var key []byte
 	end, versions := hi, 0
-	for from := oldBound(lo); from != nil && err == nil; {
+	for from := OldBound(lo); from != nil && err == nil; {
 		start := from
 		from = nil
-		err = a.now.Scan(start, oldBound(hi), func(oldK, row []byte) (bool, error) {
-			k, last, ok := cutOldKey(oldK)
+		err = a.now.Scan(start, OldBound(hi), func(oldK, stored []byte) (bool, error) {
+			k, last, ok := row.CutOldKey(oldK)
 			if !ok {
-				return false, errOldKey
+				return false, row.ErrOldKey
 			}
 			if !bytes.Equal(k, key) {
 				if keys--; keys < 0 {
@@ -127,15 +126,15 @@ func (a at) page(lo, hi []byte, keys int) (old []keyed, end []byte, err error) {
 				}
 				key, versions = bytes.Clone(k), 0
 			}
-			if last >= a.snapshot && a.has(row) {
-				old = append(old, keyed{key, bytes.Clone(row)})
+			if last >= a.snapshot && a.has(stored) {
+				old = append(old, row.Keyed{K: key, Row: bytes.Clone(stored)})
 			}
 			switch versions++; {
 			case versions < oldVersions:
 			case last < a.snapshot:
-				from = oldKey(key, a.snapshot)
+				from = row.OldKey(key, a.snapshot)
 			default:
-				from = oldKey(key, math.MaxUint64)
+				from = row.OldKey(key, math.MaxUint64)
 			}
 			return from == nil, nil
 		})
@@ -144,11 +143,11 @@ func (a at) page(lo, hi []byte, keys int) (old []keyed, end []byte, err error) {
 }
 
 // merge calls fn for old rows and for the snapshot's present rows in [lo, hi), in the order of their keys.
-func (a at) merge(lo, hi []byte, old []keyed, fn func(k, v []byte) (bool, error)) (more bool, err error) {
+func (a at) merge(lo, hi []byte, old []row.Keyed, fn func(k, v []byte) (bool, error)) (more bool, err error) {
 	more = true
 	before := func(k []byte) (err error) {
-		for ; more && err == nil && len(old) > 0 && bytes.Compare(old[0].k, k) < 0; old = old[1:] {
-			more, err = fn(old[0].k, old[0].row)
+		for ; more && err == nil && len(old) > 0 && bytes.Compare(old[0].K, k) < 0; old = old[1:] {
+			more, err = fn(old[0].K, old[0].Row)
 		}
 		return err
 	}
@@ -166,7 +165,7 @@ func (a at) merge(lo, hi []byte, old []keyed, fn func(k, v []byte) (bool, error)
 
 // Last implements Reader.
 func (a at) Last(lo, hi []byte) (k, v []byte, err error) {
-	if !keptKind(lo[0]) {
+	if !row.KeptKind(lo[0]) {
 		return a.now.Last(lo, hi)
 	}
 	for {
@@ -175,8 +174,8 @@ func (a at) Last(lo, hi []byte) (k, v []byte, err error) {
 			return nil, nil, err
 		}
 		k = bytes.Clone(k)
-		old, _, err := a.now.Last(oldBound(lo), oldBound(hi))
-		if key, _, ok := cutOldKey(old); ok && bytes.Compare(key, k) > 0 {
+		old, _, err := a.now.Last(OldBound(lo), OldBound(hi))
+		if key, _, ok := row.CutOldKey(old); ok && bytes.Compare(key, k) > 0 {
 			k = bytes.Clone(key)
 		}
 		if err != nil || k == nil {

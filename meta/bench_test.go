@@ -1,10 +1,12 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 func BenchmarkCreate(b *testing.B) {
@@ -26,7 +28,7 @@ func BenchmarkCreate(b *testing.B) {
 func BenchmarkCommit(b *testing.B) {
 	bb := newBench(b)
 	bb.do(&Create{Parent: 1, Name: "f", Ino: 16, Mode: dfs.TypeFile | 0o644})
-	chunk, end := uint64(1), uint32(firstRecord)
+	chunk, end := uint64(1), uint32(FirstRecord)
 	const bytes = 64 << 10
 	sets := bb.table.sets
 	b.ReportAllocs()
@@ -40,8 +42,8 @@ func BenchmarkCommit(b *testing.B) {
 				{Off: uint64(i) * bytes, Len: bytes, Chunk: testChunk(chunk), Record: record, RecordLen: bytes}}}},
 		})
 		if sealed {
-			chunk, end = chunk+1, firstRecord
-			if chunk%chunksGrant == 1 {
+			chunk, end = chunk+1, FirstRecord
+			if chunk%row.ChunksGrant == 1 {
 				bb.do(&GrantIDs{Chunks: true})
 			}
 		}

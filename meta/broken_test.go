@@ -1,10 +1,11 @@
-package meta
+package meta_test
 
 import (
 	"errors"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // brokenTable fails from the n-th access on.

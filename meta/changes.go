@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // Changes lists what commands have changed about the places of chunks, so that its readers need not scan all rows.
 type Changes struct {
@@ -32,11 +35,11 @@ func (w watched) Delete(k []byte) error {
 
 func (c *Changes) note(k []byte) {
 	switch k[0] {
-	case kindChunk:
-		c.Chunks = append(c.Chunks, dfs.ChunkID(number(k, 0)))
-	case kindHome:
-		c.Groups = append(c.Groups, dfs.PG(number(k, 0)))
-	case kindCluster:
+	case row.KindChunk:
+		c.Chunks = append(c.Chunks, dfs.ChunkID(row.Number(k, 0)))
+	case row.KindHome:
+		c.Groups = append(c.Groups, dfs.PG(row.Number(k, 0)))
+	case row.KindCluster:
 		c.Map = true
 	}
 }

@@ -5,11 +5,12 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 )
 
 // mayChange refuses a change of an immutable or append-only inode. Each way to lose a byte or a name leads here: names by
 // View.may and View.mayRemove, and the rest by checkProtections.
-func (v View) mayChange(in *inode, c access.Change) error {
+func (v View) mayChange(in *row.Inode, c access.Change) error {
 	if v.unprotected || in == nil {
 		return nil
 	}
@@ -23,7 +24,7 @@ func (tx *tx) checkProtections() error {
 	}
 	check := func(ino dfs.Ino, c access.Change) error {
 		in, err := tx.inode(ino)
-		return cmp.Or(failureOf(err), tx.v.mayChange(in, c))
+		return cmp.Or(FailureOf(err), tx.v.mayChange(in, c))
 	}
 	switch o := tx.c.Op.(type) {
 	case *SetAttr: // an append takes set-id bits away, and touch(1) does no more than an append
@@ -50,7 +51,7 @@ func (tx *tx) checkProtections() error {
 	case *Prune:
 		j, err := tx.v.TreeJob(o.Job)
 		if err != nil {
-			return failureOf(err)
+			return FailureOf(err)
 		}
 		removed, err := tx.v.Entry(RemovedVolumeTable, uint64(j.Top))
 		tx.v.unprotected = removed.Revision != 0
@@ -75,7 +76,7 @@ func (o *SetXattr) setProtections(tx *tx) (Reply, error) {
 		return Reply{}, dfs.ENOENT
 	}
 	in.Flags = in.Flags&^access.Protections | uint32(o.Value[0])
-	in.keepFolder()
+	in.KeepFolder()
 	tx.change(in)
 	return tx.attr(in), nil
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"errors"
@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 // TestCheckFindsDamage damages a sound table row by row.
@@ -31,7 +34,7 @@ func TestCheckFindsDamage(t *testing.T) {
 	b := sound()
 	kinds := make(map[byte]int)
 	var keys [][]byte
-	b.table.rows.Ascend(func(r row) bool {
+	b.table.rows.Ascend(func(r keyValue) bool {
 		if kinds[r.k[0]]++; kinds[r.k[0]] <= 40 {
 			keys = append(keys, r.k)
 		}
@@ -47,7 +50,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := b.table.Set(k, []byte{rowVersion + 1, 0, 0}); err != nil {
+		if err := b.table.Set(k, []byte{row.Version + 1, 0, 0}); err != nil {
 			t.Fatal(err)
 		}
 		if strings.IndexByte("LOQU", k[0]) < 0 { // rows whose key says all
@@ -57,7 +60,7 @@ func TestCheckFindsDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Not missed: the cluster (there is then nothing to check), a kept answer, a layout in use.
-		if strings.IndexByte("ARL", k[0]) < 0 && !(k[0] == kindHome) {
+		if strings.IndexByte("ARL", k[0]) < 0 && !(k[0] == row.KindHome) {
 			missed(t, b, fmt.Sprintf("a missing row %q", k))
 		}
 		if err := b.table.Set(k, v); err != nil {
@@ -68,10 +71,10 @@ func TestCheckFindsDamage(t *testing.T) {
 	if found := inParts(b.view(), 20); len(found) > 0 {
 		t.Errorf("a sound table in parts: %v", found)
 	}
-	if err := b.table.Set([]byte("Zebra"), markerRow); err != nil {
+	if err := b.table.Set([]byte("Zebra"), row.Marker); err != nil {
 		t.Fatal(err)
 	}
-	if len(Check(b.table)) != 1 {
+	if len(query.Check(b.table)) != 1 {
 		t.Error("a row of no known kind is not found")
 	}
 }
@@ -79,7 +82,7 @@ func TestCheckFindsDamage(t *testing.T) {
 // missed fails the test when damage is not found at once, or not in parts.
 func missed(t *testing.T, b *bench, what string) {
 	t.Helper()
-	if len(check(b.view())) == 0 {
+	if len(query.CheckView(b.view())) == 0 {
 		t.Errorf("%s is not found", what)
 	}
 	if len(inParts(b.view(), 20)) == 0 {
@@ -88,14 +91,14 @@ func missed(t *testing.T, b *bench, what string) {
 }
 
 // inParts is a check whose parts are about a few inodes each.
-func inParts(v View, most int) (all []Problem) {
-	k := Checking{most: most}
+func inParts(v View, most int) (all []query.Problem) {
+	k := query.Checking{PartInodes: most}
 	for more := true; more; {
-		var found []Problem
+		var found []query.Problem
 		found, more = k.Next(v)
 		all = append(all, found...)
-		k, _ = CheckingAt(k.Place()) // as at another master
-		k.most = most
+		k, _ = query.CheckingAt(k.Place()) // as at another master
+		k.PartInodes = most
 	}
 	return all
 }
@@ -107,18 +110,18 @@ func TestFoldersInACircleAreFound(t *testing.T) {
 		b.do(&Create{Parent: max(1, (19+i)/20*(19+i)), Name: fmt.Sprint(20 + i), Ino: 20 + i, Mode: dfs.TypeDir | 0o755})
 	}
 	b.check()
-	change := func(ino dfs.Ino, fn func(in *inode)) {
-		in, err := b.view().inode(ino)
+	change := func(ino dfs.Ino, fn func(in *row.Inode)) {
+		in, err := b.view().InodeRow(ino)
 		if err != nil || in == nil {
 			t.Fatal(in, err)
 		}
 		fn(in)
-		if err := b.table.Set(key1(kindInode, uint64(ino)), in.encode(nil)); err != nil {
+		if err := b.table.Set(row.Key1(row.KindInode, uint64(ino)), in.Encode(nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// 20 leaves the root for 23, and all counts are as they should be then.
-	from, to := key2(kindDentry, 1, b.view().hash("20")), key2(kindDentry, 23, b.view().hash("20"))
+	from, to := row.Key2(row.KindDentry, 1, b.view().Hash("20")), row.Key2(row.KindDentry, 23, b.view().Hash("20"))
 	v, err := b.table.Get(from)
 	if err != nil || v == nil {
 		t.Fatal(v, err)
@@ -126,19 +129,19 @@ func TestFoldersInACircleAreFound(t *testing.T) {
 	if err := errors.Join(b.table.Set(to, v), b.table.Delete(from)); err != nil {
 		t.Fatal(err)
 	}
-	change(1, func(in *inode) { in.Size--; in.Nlink-- })
-	change(23, func(in *inode) { in.Size++; in.Nlink++ })
-	change(20, func(in *inode) { in.parent = 23 })
+	change(1, func(in *row.Inode) { in.Size--; in.Nlink-- })
+	change(23, func(in *row.Inode) { in.Size++; in.Nlink++ })
+	change(20, func(in *row.Inode) { in.Parent = 23 })
 	for most := range 7 {
 		found := inParts(b.view(), most)
-		if len(found) != 5 || slices.ContainsFunc(found, func(p Problem) bool { return !strings.Contains(p.Text, "not below the root") }) {
+		if len(found) != 5 || slices.ContainsFunc(found, func(p query.Problem) bool { return !strings.Contains(p.Text, "not below the root") }) {
 			t.Errorf("in parts of %d: %v", most, found)
 		}
 	}
 }
 
 func TestProblemsSayWhatTheyAreAbout(t *testing.T) {
-	for _, p := range []Problem{{Ino: 5, Text: "x"}, {Chunk: 5, Text: "x"}, {Text: "x"}} {
+	for _, p := range []query.Problem{{Ino: 5, Text: "x"}, {Chunk: 5, Text: "x"}, {Text: "x"}} {
 		if s := p.String(); !strings.HasSuffix(s, "x") || (len(s) > 1) != (p.Ino+dfs.Ino(p.Chunk) > 0) {
 			t.Error(s)
 		}
@@ -148,11 +151,11 @@ func TestProblemsSayWhatTheyAreAbout(t *testing.T) {
 // TestCheckOfManyInodesTakesLittleMemory: the check keeps only a few numbers for each inode, and still finds damage
 // anywhere.
 func TestCheckOfManyInodesTakesLittleMemory(t *testing.T) {
-	if size := reflect.TypeFor[facts]().Size(); size > 112 {
+	if size := reflect.TypeFor[query.Facts]().Size(); size > 112 {
 		t.Errorf("%d bytes for each inode, at most 112 are wanted", size)
 	}
 	b := newBench(t)
-	const files = 2*factsSlab + 10
+	const files = 2*query.FactsSlab + 10
 	var all []uint64
 	for left := (Range{}); len(all) < files; left.From++ {
 		if left.From == left.To {
@@ -162,8 +165,8 @@ func TestCheckOfManyInodesTakesLittleMemory(t *testing.T) {
 		all = append(all, left.From)
 	}
 	b.check()
-	for _, i := range []int{0, 1, factsSlab - 2, factsSlab - 1, factsSlab, factsSlab + 1, files - 1} {
-		k := key1(kindInode, all[i])
+	for _, i := range []int{0, 1, query.FactsSlab - 2, query.FactsSlab - 1, query.FactsSlab, query.FactsSlab + 1, files - 1} {
+		k := row.Key1(row.KindInode, all[i])
 		v, err := b.table.Get(k)
 		if err != nil || v == nil {
 			t.Fatalf("inode %d: %x, %v", all[i], v, err)
@@ -171,8 +174,8 @@ func TestCheckOfManyInodesTakesLittleMemory(t *testing.T) {
 		if err := b.table.Delete(k); err != nil {
 			t.Fatal(err)
 		}
-		found := check(b.view())
-		if !slices.ContainsFunc(found, func(p Problem) bool {
+		found := query.CheckView(b.view())
+		if !slices.ContainsFunc(found, func(p query.Problem) bool {
 			return strings.Contains(p.Text, fmt.Sprintf("inode %d, which has no row", all[i]))
 		}) {
 			t.Errorf("that inode %d is gone is not found: %v", all[i], found)
@@ -203,9 +206,9 @@ func TestSearchFindsTheSameInSmallParts(t *testing.T) {
 	s.own(&PutSnapshot{Name: "s"})
 	s.do(&SetAttr{Ino: dfs.FirstIno + 3, Size: new(uint64)})
 	for _, rows := range []int{1, 100} {
-		find := func(what byte, wanted uint64) (all []Hit) {
+		find := func(what byte, wanted uint64) (all []query.Hit) {
 			for place := []byte{what}; place != nil; {
-				hits, next, err := s.view().Search(place, []uint64{wanted}, rows)
+				hits, next, err := query.Search(s.view(), place, []uint64{wanted}, rows)
 				if err != nil || len(hits) > rows {
 					t.Fatal(hits, err)
 				}
@@ -213,7 +216,7 @@ func TestSearchFindsTheSameInSmallParts(t *testing.T) {
 			}
 			return all
 		}
-		bodies, paths := find(SearchBodies, uint64(testChunk(1))), find(SearchPaths, uint64(dfs.FirstIno+2))
+		bodies, paths := find(query.SearchBodies, uint64(testChunk(1))), find(query.SearchPaths, uint64(dfs.FirstIno+2))
 		if len(bodies) != 4 || bodies[3].Ino != dfs.FirstIno+3 || len(paths) != 1 || paths[0].Path != "/2" {
 			t.Errorf("in parts of %d rows: %v and %v", rows, bodies, paths)
 		}

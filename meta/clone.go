@@ -3,10 +3,10 @@ package meta
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file copies a tree of a snapshot, a bounded part with each command. The state reads the source itself, because the
@@ -19,37 +19,12 @@ const (
 	cloneRowSize = 256  // bytes of xattrs that count as a row
 )
 
-// cloning is the row of a copy that lacks xattrs, extents or entries.
-type cloning struct {
-	source dfs.Ino
-	at     uint64 // the next offset in a file, or the next hash of a folder
-	xattrs bool   // some are missing, from the name xattr on
-	xattr  string
-}
-
-func (c *cloning) encode(b []byte) []byte {
-	b = binary.AppendUvarint(encodeNumber(b, uint64(c.source)), c.at)
-	if c.xattrs {
-		b = appendString(b, c.xattr)
-	}
-	return b
-}
-
-func decodeCloning(b []byte) (cloning, error) {
-	d := decode("cloning", b)
-	c := cloning{source: dfs.Ino(d.Uvarint()), at: d.Uvarint()}
-	if c.xattrs = len(d.Left) > 0; c.xattrs {
-		c.xattr = d.String(dfs.XattrNameMax)
-	}
-	return c, d.Done()
-}
-
 // copied is an inode of a clone that a command writes.
 type copied struct {
-	cloning
-	in, from *inode
+	row.Cloning
+	in, from *row.Inode
 	lacks    bool // extents or entries
-	queued   bool // it has a row of kindCloning
+	queued   bool // it has a row of row.KindCloning
 }
 
 // cloner is one command of a clone. It collects its rows, because it may be refused until its last read.
@@ -61,21 +36,21 @@ type cloner struct {
 	left   int // rows
 	copies []*copied
 	byIno  map[dfs.Ino]*copied
-	links  map[dfs.Ino]dfs.Ino // new rows of kindCloneLink
+	links  map[dfs.Ino]dfs.Ino // new rows of row.KindCloneLink
 	names  []*clonedName
-	rows   []keyed
+	rows   []row.Keyed
 }
 
 // clonedName is an entry of the source, on its way into a folder of the clone.
 type clonedName struct {
-	dentry
+	row.Dentry
 	dir  *copied
 	hash uint64
-	from *inode // nil: the snapshot lacks it
+	from *row.Inode // nil: the snapshot lacks it
 }
 
-func (tx *tx) cloner(j *TreeJob) (*cloner, *inode, error) {
-	old, top, err := j.sourceIn(tx.v, j.Snapshot)
+func (tx *tx) cloner(j *TreeJob) (*cloner, *row.Inode, error) {
+	old, top, err := SourceIn(j, tx.v, j.Snapshot)
 	volume, failure := tx.v.volumeOf(j)
 	err = cmp.Or(failure, err)
 	return &cloner{tx: tx, job: j, volume: volume, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
@@ -101,12 +76,12 @@ func (o *BeginClone) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	counters, err := tx.v.counters()
-	if err != nil || counters.nextIno+uint64(o.Total.Files) > inodesEnd {
+	counters, err := tx.v.CountersRow()
+	if err != nil || counters.NextIno+uint64(o.Total.Files) > inodesEnd {
 		return Reply{}, orVerdict(err, dfs.ENOSPC)
 	}
-	j.settle(dir)
-	j.Top, j.Snapshot, j.Total, j.Foreign = dfs.Ino(counters.nextIno), o.Snapshot, o.Total, o.Foreign
+	SettleClone(j, dir)
+	j.Top, j.Snapshot, j.Total, j.Foreign = dfs.Ino(counters.NextIno), o.Snapshot, o.Total, o.Foreign
 	if j.Volume != 0 {
 		j.Area = j.Top
 	}
@@ -120,8 +95,8 @@ func (o *BeginClone) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	counters.nextIno += uint64(o.Total.Files)
-	return Reply{}, cmp.Or(tx.t.Set(key0(kindCounters), counters.encode(nil)), c.write())
+	counters.NextIno += uint64(o.Total.Files)
+	return Reply{}, cmp.Or(tx.t.Set(row.Key0(row.KindCounters), counters.Encode(nil)), c.write())
 }
 
 // ContinueClone copies the next rows. Of a clone that has them all or is stopped, it deletes the rows that only the job
@@ -150,12 +125,12 @@ func (o *ContinueClone) apply(tx *tx) (Reply, error) {
 	return Reply{More: true}, c.write()
 }
 
-// tidyClone deletes some rows of kindCloning and kindCloneLink.
+// tidyClone deletes some rows of row.KindCloning and row.KindCloneLink.
 func (tx *tx) tidyClone(j *TreeJob) (Reply, error) {
 	var keys [][]byte
-	for _, rows := range j.cloneRows() {
-		err := tx.t.Scan(key2(rows.kind, j.ID, *rows.from), after(rows.kind, j.ID), func(k, _ []byte) (bool, error) {
-			keys, *rows.from = append(keys, bytes.Clone(k)), number(k, 1)
+	for _, rows := range rowsOfClone(j) {
+		err := tx.t.Scan(row.Key2(rows.kind, j.ID, *rows.from), row.After(rows.kind, j.ID), func(k, _ []byte) (bool, error) {
+			keys, *rows.from = append(keys, bytes.Clone(k)), row.Number(k, 1)
 			return len(keys) < cloneRows, nil
 		})
 		if err != nil {
@@ -176,13 +151,13 @@ type jobRows struct {
 	from *uint64
 }
 
-func (j *TreeJob) cloneRows() []jobRows {
-	return []jobRows{{kindCloning, &j.next}, {kindCloneLink, &j.linked}}
+func rowsOfClone(j *TreeJob) []jobRows {
+	return []jobRows{{row.KindCloning, &j.Next}, {row.KindCloneLink, &j.Linked}}
 }
 
 func (v View) hasCloneRows(j *TreeJob) (has bool, err error) {
-	for _, rows := range j.cloneRows() {
-		err = cmp.Or(err, v.r.Scan(key2(rows.kind, j.ID, *rows.from), after(rows.kind, j.ID), func(_, _ []byte) (bool, error) {
+	for _, rows := range rowsOfClone(j) {
+		err = cmp.Or(err, v.Rows.Scan(row.Key2(rows.kind, j.ID, *rows.from), row.After(rows.kind, j.ID), func(_, _ []byte) (bool, error) {
 			has = true
 			return false, nil
 		}))
@@ -193,23 +168,23 @@ func (v View) hasCloneRows(j *TreeJob) (has bool, err error) {
 // resume continues the first unfinished copies.
 func (c *cloner) resume() error {
 	j := c.job
-	return c.tx.t.Scan(key2(kindCloning, j.ID, j.next), after(kindCloning, j.ID), func(k, b []byte) (bool, error) {
-		x, err := c.again(dfs.Ino(number(k, 1)))
+	return c.tx.t.Scan(row.Key2(row.KindCloning, j.ID, j.Next), row.After(row.KindCloning, j.ID), func(k, b []byte) (bool, error) {
+		x, err := c.again(dfs.Ino(row.Number(k, 1)))
 		if err != nil {
 			return false, err
 		}
 		if len(c.copies) == 1 {
-			j.next = number(k, 1)
+			j.Next = row.Number(k, 1)
 		}
-		if x.cloning, err = decodeCloning(b); err != nil {
+		if x.Cloning, err = row.DecodeCloning(b); err != nil {
 			return false, err
 		}
-		if x.from, err = c.old.stale(x.source); err != nil {
+		if x.from, err = c.old.ExistingInode(x.Source); err != nil {
 			return false, err
 		}
 		x.queued, x.lacks = true, x.from.IsDir() || x.in.Alloc < x.from.Alloc
 		switch err = c.copyXattrs(x); {
-		case err != nil || x.xattrs || !x.lacks:
+		case err != nil || x.Xattrs || !x.lacks:
 		case x.from.IsDir():
 			err = c.readNames(x)
 		default:
@@ -224,11 +199,11 @@ func (c *cloner) again(ino dfs.Ino) (*copied, error) {
 	if x := c.byIno[ino]; x != nil {
 		return x, nil
 	}
-	in, err := c.tx.v.inode(ino)
+	in, err := c.tx.v.InodeRow(ino)
 	if err != nil || in == nil || in.Change != 1 { // a client has guessed its number
 		return nil, orVerdict(err, dfs.EBUSY)
 	}
-	in.charged = in.charge()
+	in.Charged = in.Charge()
 	return c.note(&copied{in: in}), nil
 }
 
@@ -238,13 +213,13 @@ func (c *cloner) note(x *copied) *copied {
 }
 
 // create makes the copy of an inode, with one name.
-func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
+func (c *cloner) create(from *row.Inode, parent dfs.Ino) (*copied, error) {
 	j, now := c.job, c.tx.c.Time
 	if j.Done.Files == j.Total.Files {
 		return nil, dfs.ESTALE
 	}
-	a, mode := j.owners(from)
-	in := &inode{target: from.target, s3: from.s3.copied(), Attr: dfs.Attr{
+	a, mode := CloneOwners(j, from)
+	in := &row.Inode{Target: from.Target, S3: from.S3.Copied(), Attr: dfs.Attr{
 		Ino: j.Top + dfs.Ino(j.Done.Files), Mode: mode, Nlink: 1, UID: a.UID, GID: a.GID, Area: a.Area, Rdev: from.Rdev, Layout: from.Layout,
 		Size: from.Size, Atime: from.Atime, Mtime: from.Mtime, Ctime: now, Btime: now, Change: 1,
 	}}
@@ -252,46 +227,46 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 		in.Layout = cmp.Or(c.volume.Layout, in.Layout)
 	}
 	if in.IsDir() {
-		in.Nlink, in.Size, in.parent = 2, 0, parent
+		in.Nlink, in.Size, in.Parent = 2, 0, parent
 		if in.Flags = from.Flags & dfs.FlagOwnPolicy; in.Ino == j.Top && c.volume != nil {
 			c.tx.ownPolicy(in, true)
 		}
-		if mode&(modeSetuid|modeSetgid|modeSticky) == 0 && c.tx.memo.level >= TrustLevel {
+		if mode&(modeSetuid|modeSetgid|ModeSticky) == 0 && c.tx.memo.level >= TrustLevel {
 			// As with cp -a, the folder stays sticky. It inherits setgid from the folder that the clone will be in.
 			target, err := c.tx.stale(j.Folder)
 			if err != nil {
 				return nil, err
 			}
-			in.Mode |= from.Mode&modeSticky | target.Mode&modeSetgid
+			in.Mode |= from.Mode&ModeSticky | target.Mode&modeSetgid
 		}
 	}
 	if c.tx.memo.level >= TrustLevel && !root(&j.Cred) && !inGroup(&j.Cred, a.GID) {
 		in.Mode &^= modeSetgid // chmod would not let this user set it
 	}
 	j.Done.Files++
-	c.tx.counts.files++
+	c.tx.counts.Files++
 	x := c.note(&copied{in: in, from: from, lacks: from.Alloc > 0 || from.IsDir() && from.Size > 0})
-	x.source, x.xattrs = from.Ino, from.XattrBytes > 0
+	x.Source, x.Xattrs = from.Ino, from.XattrBytes > 0
 	return x, c.copyXattrs(x)
 }
 
 // copyXattrs copies the xattrs that the user could read and set, while the command has rows left.
 func (c *cloner) copyXattrs(x *copied) error {
-	if !x.xattrs || c.left <= -cloneRows {
+	if !x.Xattrs || c.left <= -cloneRows {
 		return nil
 	}
-	x.xattrs = false
-	return c.old.r.Scan(xattrKey(x.source, x.xattr), after(kindXattr, uint64(x.source)), func(k, b []byte) (bool, error) {
+	x.Xattrs = false
+	return c.old.Rows.Scan(row.XattrKey(x.Source, x.Xattr), row.After(row.KindXattr, uint64(x.Source)), func(k, b []byte) (bool, error) {
 		name := string(k[9:])
 		if c.left <= -cloneRows {
-			x.xattrs, x.xattr = true, name
+			x.Xattrs, x.Xattr = true, name
 			return false, nil
 		}
 		if root(&c.job.Cred) || aclFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser) {
-			_, plain := cutBorn(b)
-			c.rows = append(c.rows, keyed{xattrKey(x.in.Ino, name), bytes.Clone(plain)})
+			_, plain := row.CutBorn(b)
+			c.rows = append(c.rows, row.Keyed{K: row.XattrKey(x.in.Ino, name), Row: bytes.Clone(plain)})
 			x.in.XattrBytes += uint32(len(name)) + 1
-			x.in.Flags |= xattrFlag(name)
+			x.in.Flags |= XattrFlag(name)
 		}
 		c.left -= 1 + len(b)/cloneRowSize
 		return true, nil
@@ -301,14 +276,14 @@ func (c *cloner) copyXattrs(x *copied) error {
 // readNames reads the next entries of a folder.
 func (c *cloner) readNames(x *copied) error {
 	x.lacks = false
-	return c.old.r.Scan(key2(kindDentry, uint64(x.source), x.at), after(kindDentry, uint64(x.source)), func(k, b []byte) (bool, error) {
+	return c.old.Rows.Scan(row.Key2(row.KindDentry, uint64(x.Source), x.At), row.After(row.KindDentry, uint64(x.Source)), func(k, b []byte) (bool, error) {
 		if c.left <= 0 {
-			x.lacks, x.at = true, number(k, 1)
+			x.lacks, x.At = true, row.Number(k, 1)
 			return false, nil
 		}
-		list, err := decodeDentries(b)
+		list, err := row.DecodeDentries(b)
 		for _, e := range list {
-			c.names = append(c.names, &clonedName{dentry: e, dir: x, hash: number(k, 1)})
+			c.names = append(c.names, &clonedName{Dentry: e, dir: x, hash: row.Number(k, 1)})
 			c.left -= 2
 		}
 		return true, err
@@ -318,7 +293,7 @@ func (c *cloner) readNames(x *copied) error {
 // copyExtents copies the next extents of a large file.
 func (c *cloner) copyExtents(x *copied) error {
 	var list []dfs.Extent
-	err := c.old.eachRowIn(x.from, x.at, x.from.Size, func(row dfs.Extent) bool {
+	err := c.old.eachRowIn(x.from, x.At, x.from.Size, func(row dfs.Extent) bool {
 		list = append(list, row)
 		return len(list) < c.left
 	})
@@ -326,21 +301,21 @@ func (c *cloner) copyExtents(x *copied) error {
 		return orVerdict(err, dfs.ESTALE) // purged
 	}
 	for _, e := range list {
-		err = cmp.Or(err, c.share(x, tail(e, max(e.Off, x.at)))) // a move may have joined it with the last one
+		err = cmp.Or(err, c.share(x, Tail(e, max(e.Off, x.At)))) // a move may have joined it with the last one
 	}
 	return err
 }
 
 // share gives a copy its next extent.
 func (c *cloner) share(x *copied, e dfs.Extent) error {
-	c.rows = append(c.rows, keyed{key2(kindExtent, uint64(x.in.Ino), e.Off), encodeExtent(make([]byte, 0, 24), e)})
+	c.rows = append(c.rows, row.Keyed{K: row.Key2(row.KindExtent, uint64(x.in.Ino), e.Off), Row: row.EncodeExtent(make([]byte, 0, 24), e)})
 	x.in.Alloc += uint64(e.Len)
 	if l := e.Chunk.Layout(); l.Parity() < x.in.Layout.Parity() && c.volume == nil && c.tx.memo.level >= TrustLevel {
 		x.in.Layout = l // a conversion has moved the bytes, and the copy must not claim to be safer than they are
 	}
-	x.at, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
+	x.At, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
 	c.job.Done.Bytes += int64(e.Len)
-	c.tx.counts.bytes += int64(e.Len)
+	c.tx.counts.Bytes += int64(e.Len)
 	c.left--
 	return c.tx.live(e.Chunk, int64(e.Len))
 }
@@ -349,8 +324,8 @@ func (c *cloner) share(x *copied, e dfs.Extent) error {
 func (c *cloner) copyNamed() error {
 	var small []*copied
 	sorted := append([]*clonedName(nil), c.names...)
-	err := eachOf(c.old.r.Scan, kindInode, sorted, func(n *clonedName) uint64 { return uint64(n.ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
-		from, err := c.old.named(same[0].ino, row)
+	err := EachOf(c.old.Rows.Scan, row.KindInode, sorted, func(n *clonedName) uint64 { return uint64(n.Ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
+		from, err := c.old.named(same[0].Ino, row)
 		for _, n := range same {
 			n.from = from
 		}
@@ -368,7 +343,7 @@ func (c *cloner) copyNamed() error {
 			}
 		}
 		if err == nil {
-			n.ino = x.in.Ino
+			n.Ino = x.in.Ino
 			n.dir.in.Size++
 			n.dir.in.Nlink += uint32(isDir(from))
 		}
@@ -376,8 +351,8 @@ func (c *cloner) copyNamed() error {
 	if err != nil || c.left <= -cloneRows {
 		return err
 	}
-	return eachOf(c.old.r.Scan, kindExtent, small, func(x *copied) uint64 { return x.from.bodyOf() }, func(x []*copied, k, row []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), row)
+	return EachOf(c.old.Rows.Scan, row.KindExtent, small, func(x *copied) uint64 { return x.from.BodyOf() }, func(x []*copied, k, stored []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), stored)
 		if err == nil {
 			err = c.share(x[0], e)
 		}
@@ -386,18 +361,18 @@ func (c *cloner) copyNamed() error {
 }
 
 // link gives the copy of an inode a further name. It returns nil if there is no copy yet, and the caller then makes it.
-func (c *cloner) link(from *inode) (*copied, error) {
+func (c *cloner) link(from *row.Inode) (*copied, error) {
 	if from.IsDir() || from.Nlink == 1 {
 		return nil, nil
 	}
 	ino, known := c.links[from.Ino]
 	if !known {
-		b, err := c.tx.t.Get(key2(kindCloneLink, c.job.ID, uint64(from.Ino)))
+		b, err := c.tx.t.Get(row.Key2(row.KindCloneLink, c.job.ID, uint64(from.Ino)))
 		if err != nil || b == nil {
 			c.links[from.Ino] = c.job.Top + dfs.Ino(c.job.Done.Files)
 			return nil, err
 		}
-		n, err := decodeNumber("clone link", b)
+		n, err := row.DecodeNumber("clone link", b)
 		if ino = dfs.Ino(n); err != nil {
 			return nil, err
 		}
@@ -414,32 +389,32 @@ func (c *cloner) write() (err error) {
 	tx, id := c.tx, c.job.ID
 	var buf []byte
 	put := func(k, plain []byte) {
-		buf = withBorn(buf[:0], tx.memo.lastSnapshot, plain)
+		buf = withBorn(buf[:0], tx.memo.LastSnapshot, plain)
 		err = cmp.Or(err, tx.plain().Set(k, buf))
 	}
 	for _, r := range c.rows {
-		put(r.k, r.row)
+		put(r.K, r.Row)
 	}
-	var list []dentry
+	var list []row.Dentry
 	for i, n := range c.names {
 		if n.from != nil {
-			list = append(list, n.dentry)
+			list = append(list, n.Dentry)
 		}
 		if len(list) > 0 && (i+1 == len(c.names) || c.names[i+1].hash != n.hash || c.names[i+1].dir != n.dir) {
-			put(appendKey2(tx.key[:0], kindDentry, uint64(n.dir.in.Ino), n.hash), encodeDentries(tx.value[:0], list))
+			put(row.AppendKey2(tx.key[:0], row.KindDentry, uint64(n.dir.in.Ino), n.hash), row.EncodeDentries(tx.value[:0], list))
 			list = list[:0]
 		}
 	}
 	for _, x := range c.copies {
-		put(appendKey1(tx.key[:0], kindInode, uint64(x.in.Ino)), x.in.encode(tx.value[:0]))
-		err = cmp.Or(err, tx.recharge(x.in, x.in.charge()))
-		if x.lacks || x.xattrs {
-			err = cmp.Or(err, tx.t.Set(key2(kindCloning, id, uint64(x.in.Ino)), x.cloning.encode(nil)))
+		put(row.AppendKey1(tx.key[:0], row.KindInode, uint64(x.in.Ino)), x.in.Encode(tx.value[:0]))
+		err = cmp.Or(err, tx.recharge(x.in, x.in.Charge()))
+		if x.lacks || x.Xattrs {
+			err = cmp.Or(err, tx.t.Set(row.Key2(row.KindCloning, id, uint64(x.in.Ino)), x.Cloning.Encode(nil)))
 		} else if x.queued {
-			err = cmp.Or(err, tx.t.Delete(key2(kindCloning, id, uint64(x.in.Ino))))
+			err = cmp.Or(err, tx.t.Delete(row.Key2(row.KindCloning, id, uint64(x.in.Ino))))
 		}
-		if x.from != nil && c.links[x.source] == x.in.Ino {
-			err = cmp.Or(err, tx.t.Set(key2(kindCloneLink, id, uint64(x.source)), encodeNumber(nil, uint64(x.in.Ino))))
+		if x.from != nil && c.links[x.Source] == x.in.Ino {
+			err = cmp.Or(err, tx.t.Set(row.Key2(row.KindCloneLink, id, uint64(x.Source)), row.EncodeNumber(nil, uint64(x.in.Ino))))
 		}
 	}
 	return cmp.Or(err, tx.putTreeJob(c.job))

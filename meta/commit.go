@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // firstRecord is where the first record of a fragment's file begins, after the file's header.
@@ -20,7 +21,7 @@ func (o *Commit) apply(tx *tx) (Reply, error) {
 		}
 	}
 	var rep Reply
-	files := make([]*inode, len(o.Files))
+	files := make([]*row.Inode, len(o.Files))
 	for i := range o.Files {
 		f := &o.Files[i]
 		in, err := tx.inode(f.Ino)
@@ -32,7 +33,7 @@ func (o *Commit) apply(tx *tx) (Reply, error) {
 			continue
 		}
 		files[i] = in
-		tx.tally.intents = tx.tally.intents || f.Seq != 0
+		tx.tally.Intents = tx.tally.Intents || f.Seq != 0
 		if stale, err := tx.checkFile(f, in, tx.c.Session); err != nil || stale {
 			return Reply{StaleMap: stale}, err
 		}
@@ -68,14 +69,14 @@ func (tx *tx) commitChunk(cc *ChunkCommit, owner dfs.SessionID, few bool) (stale
 		if !tx.takeChunk(cc.Chunk.Seq()) {
 			return true, nil
 		}
-		c = &chunk{owner: owner, isNew: true}
+		c = &row.ChunkState{Owner: owner, IsNew: true}
 		tx.keepChunk(cc.Chunk, c)
 	}
-	if c.owner != owner {
+	if c.Owner != owner {
 		return false, dfs.EINVAL
 	}
-	if cc.Committed > c.committed {
-		if c.sealed {
+	if cc.Committed > c.Committed {
+		if c.Sealed {
 			return false, dfs.EINVAL
 		}
 		least := l.MinWrite()
@@ -85,31 +86,31 @@ func (tx *tx) commitChunk(cc *ChunkCommit, owner dfs.SessionID, few bool) (stale
 		if stale, err := tx.present(cc, c, least); err != nil || stale {
 			return stale, err
 		}
-		c.committed = cc.Committed
+		c.Committed = cc.Committed
 	}
-	c.sealed = c.sealed || cc.Sealed
-	c.dirty = true
+	c.Sealed = c.Sealed || cc.Sealed
+	c.Dirty = true
 	return false, nil
 }
 
 // present returns which fragments are there: those known before, and those that the client found on disk, on the
 // server that has the position now. It reports stale when they are too few.
-func (tx *tx) present(cc *ChunkCommit, c *chunk, least int) (stale bool, err error) {
-	cl, err := tx.v.cluster()
+func (tx *tx) present(cc *ChunkCommit, c *row.ChunkState, least int) (stale bool, err error) {
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return false, err
 	}
 	var mask uint32
-	if c.committed > 0 && c.epoch == cl.epoch {
+	if c.Committed > 0 && c.Epoch == cl.Epoch {
 		// Most commits have the same map as the one before, whose servers were compared then.
 		for i, id := range cc.Servers {
 			if id != 0 {
 				mask |= 1 << i
 			}
 		}
-		mask &= c.present
+		mask &= c.Present
 	} else {
-		home, acting, err := tx.v.acting(cc.Chunk.PG(cl.buckets))
+		home, acting, err := tx.v.acting(cc.Chunk.PG(cl.Buckets))
 		if err != nil {
 			return false, err
 		}
@@ -118,31 +119,19 @@ func (tx *tx) present(cc *ChunkCommit, c *chunk, least int) (stale bool, err err
 				mask |= 1 << i
 			}
 		}
-		if c.committed > 0 {
-			mask &= c.presentNow(home)
+		if c.Committed > 0 {
+			mask &= c.PresentNow(home)
 		}
 	}
 	if bits.OnesCount32(mask) < least {
 		return true, nil
 	}
-	c.present, c.epoch = mask, cl.epoch
+	c.Present, c.Epoch = mask, cl.Epoch
 	return false, nil
 }
 
-// presentNow returns which fragments are there by the present home. A position that got another server since lacks
-// the chunk.
-func (c *chunk) presentNow(home []position) uint32 {
-	mask := c.present
-	for i, p := range home {
-		if p.since > c.epoch {
-			mask &^= 1 << i
-		}
-	}
-	return mask
-}
-
 // checkFile refuses what cannot belong to a file. It reports stale when a chunk is gone.
-func (tx *tx) checkFile(f *FileCommit, in *inode, owner dfs.SessionID) (stale bool, err error) {
+func (tx *tx) checkFile(f *FileCommit, in *row.Inode, owner dfs.SessionID) (stale bool, err error) {
 	if !in.IsFile() {
 		return false, dfs.EINVAL
 	}
@@ -161,10 +150,10 @@ func (tx *tx) checkFile(f *FileCommit, in *inode, owner dfs.SessionID) (stale bo
 		if c == nil {
 			return true, nil
 		}
-		if c.owner != owner {
+		if c.Owner != owner {
 			return false, dfs.EINVAL
 		}
-		if err := checkExtent(e, c.committed); err != nil {
+		if err := checkExtent(e, c.Committed); err != nil {
 			return false, err
 		}
 	}
@@ -186,19 +175,19 @@ func checkExtent(e *dfs.Extent, committed uint32) error {
 }
 
 // commitFile puts the extents into the file.
-func (tx *tx) commitFile(f *FileCommit, in *inode, owner dfs.SessionID) error {
+func (tx *tx) commitFile(f *FileCommit, in *row.Inode, owner dfs.SessionID) error {
 	if f.Move {
 		return tx.moveFile(f, in)
 	}
 	if len(f.Extents) > 0 || f.SizeMin > in.Size {
-		in.newBytes()
+		in.NewBytes()
 	}
 	if err := tx.grows(in); err != nil {
 		return err
 	}
 	for i := 0; i < len(f.Extents); {
 		e := f.Extents[i]
-		for i++; i < len(f.Extents) && joins(e, f.Extents[i]); i++ {
+		for i++; i < len(f.Extents) && Joins(e, f.Extents[i]); i++ {
 			e.Len += f.Extents[i].Len
 		}
 		if err := tx.write(in, e); err != nil {
@@ -209,9 +198,9 @@ func (tx *tx) commitFile(f *FileCommit, in *inode, owner dfs.SessionID) error {
 	if err := tx.dropXattr(in, dfs.XattrCapability); err != nil {
 		return err
 	}
-	in.writer = writer{}
+	in.Writer = row.Writer{}
 	if f.Seq != 0 {
-		in.writer = writer{owner, f.Seq}
+		in.Writer = row.Writer{Session: owner, Seq: f.Seq}
 	}
 	in.Size = max(in.Size, f.SizeMin)
 	if f.Mtime != (dfs.Time{}) {

@@ -5,19 +5,20 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // copying is the part of a CopyRange that one command covers: as much as extentsEach extents of each file allow.
 type copying struct {
-	to      *inode
+	to      *row.Inode
 	bytes   uint64
 	extents []dfs.Extent // of the source, at their offsets in the target
 }
 
 // ends reads both files, and returns how many bytes there are to copy. read reads an inode of today.
-func (o *CopyRange) ends(v View, read func(dfs.Ino) (*inode, error)) (source View, from, to *inode, n uint64, err error) {
+func (o *CopyRange) ends(v View, read func(dfs.Ino) (*row.Inode, error)) (source View, from, to *row.Inode, n uint64, err error) {
 	if source = v; o.From.IsHidden() {
-		source, from, err = v.behind(o.From)
+		source, from, err = v.Behind(o.From)
 	} else {
 		from, err = read(o.From)
 	}
@@ -44,7 +45,7 @@ func (o *CopyRange) ends(v View, read func(dfs.Ino) (*inode, error)) (source Vie
 }
 
 // plan finds what the command copies. read is that of ends.
-func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying, err error) {
+func (o *CopyRange) plan(v View, read func(dfs.Ino) (*row.Inode, error)) (c copying, err error) {
 	source, from, to, n, err := o.ends(v, read)
 	if c.to = to; err != nil || n == 0 {
 		return c, err
@@ -63,7 +64,7 @@ func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying,
 	}
 	// A conversion moves the bytes of snapshots too, whose inodes keep the old policy.
 	if err == nil && slices.ContainsFunc(c.extents, func(e dfs.Extent) bool { return e.Chunk.Layout() != to.Layout }) {
-		if cl, err := v.cluster(); err != nil || cl.level >= TrustLevel {
+		if cl, err := v.ClusterRow(); err != nil || cl.Level >= TrustLevel {
 			return c, orVerdict(err, dfs.EOPNOTSUPP)
 		}
 	}
@@ -71,13 +72,13 @@ func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying,
 }
 
 // clipped returns the parts of a file's extents in [off, end).
-func (v View) clipped(in *inode, off, end uint64) ([]dfs.Extent, error) {
+func (v View) clipped(in *row.Inode, off, end uint64) ([]dfs.Extent, error) {
 	if in.Alloc == 0 {
 		return nil, nil
 	}
 	list, err := v.overlapping(in, off, end)
 	for i, e := range list {
-		list[i] = head(tail(e, max(e.Off, off)), min(e.End(), end))
+		list[i] = Head(Tail(e, max(e.Off, off)), min(e.End(), end))
 	}
 	return list, err
 }
@@ -86,7 +87,7 @@ func (v View) clipped(in *inode, off, end uint64) ([]dfs.Extent, error) {
 func (o *CopyRange) apply(tx *tx) (Reply, error) {
 	v := tx.v
 	if tx.tally != nil {
-		v = v.Within(tx.tally.area)
+		v = v.Within(tx.tally.Area)
 	}
 	c, err := o.plan(v, tx.stale)
 	if err != nil {
@@ -104,7 +105,7 @@ func (o *CopyRange) apply(tx *tx) (Reply, error) {
 		}
 	}
 	c.to.Size = max(c.to.Size, o.ToOff+c.bytes)
-	c.to.newBytes()
+	c.to.NewBytes()
 	if err := cmp.Or(tx.written(c.to), tx.grows(c.to)); err != nil {
 		return Reply{}, err
 	}

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // place is where a byte of a file is kept; the zero place is a hole.
@@ -58,7 +59,7 @@ func TestExtentsAreThoseOfEachByte(t *testing.T) {
 				model[f] = append(model[f], make([]place, n)...)
 			}
 		}
-		committed := uint32(firstRecord)
+		committed := uint32(FirstRecord)
 		chunk := testChunk(1)
 		number := func(name string, most uint64) uint64 { return rapid.Uint64Range(0, most).Draw(t, name) }
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
@@ -122,7 +123,7 @@ func TestExtentsAreThoseOfEachByte(t *testing.T) {
 			}
 			small, err := b.view().SmallFiles(inos[0], inos[0]+files, true)
 			for _, f := range small {
-				list, more, lerr := b.view().Extents(f.Attr.Ino, 0, smallExtents+1)
+				list, more, lerr := b.view().Extents(f.Attr.Ino, 0, SmallExtents+1)
 				if attr, aerr := b.view().GetAttr(f.Attr.Ino); more || lerr != nil || aerr != nil || attr != f.Attr || !slices.Equal(list, f.Extents) {
 					t.Fatalf("together with others file %d has %+v and %v, else %+v and %v", f.Attr.Ino, f.Attr, f.Extents, attr, list)
 				}
@@ -138,15 +139,15 @@ func TestExtentsAreThoseOfEachByte(t *testing.T) {
 // TestManyExtentsTakeManyCommands: what one command does has a bound.
 func TestManyExtentsTakeManyCommands(t *testing.T) {
 	b := newBench(t)
-	const n = extentsEach + extentsEach/2
+	const n = ExtentsEach + ExtentsEach/2
 	from, to := dfs.FirstIno, dfs.FirstIno+1
 	for i, ino := range []dfs.Ino{from, to} {
 		b.do(&Create{Parent: dfs.RootIno, Name: string(rune('a' + i)), Ino: ino, Mode: dfs.TypeFile | 0o644})
 	}
-	commit := &Commit{Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: firstRecord + dfs.PageBytes, Servers: []dfs.NodeID{1, 2, 3}}}}
+	commit := &Commit{Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: FirstRecord + dfs.PageBytes, Servers: []dfs.NodeID{1, 2, 3}}}}
 	file := FileCommit{Ino: from}
 	for i := range uint64(n) {
-		file.Extents = append(file.Extents, dfs.Extent{Off: 10 * i, Len: 5, Chunk: testChunk(1), Record: firstRecord, RecordLen: 100})
+		file.Extents = append(file.Extents, dfs.Extent{Off: 10 * i, Len: 5, Chunk: testChunk(1), Record: FirstRecord, RecordLen: 100})
 	}
 	commit.Files = []FileCommit{file}
 	b.do(commit)

@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/internal/format"
+	"dfs/meta/row"
 )
 
 func (o *Create) apply(tx *tx) (Reply, error) {
@@ -30,7 +31,7 @@ func (o *Create) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	if i >= 0 {
-		return o.existing(tx, b.list[i])
+		return o.existing(tx, b.List[i])
 	}
 	if err := cmp.Or(tx.mayAdd(parent, b), tx.mayOutdo(parent, o.Name, mode)); err != nil {
 		return Reply{}, err
@@ -51,9 +52,9 @@ func (o *Create) apply(tx *tx) (Reply, error) {
 	in.Rdev, in.Layout, in.Area = o.Rdev, parent.Layout, parent.Area
 	switch {
 	case isDir:
-		in.Nlink, in.parent = 2, parent.Ino
+		in.Nlink, in.Parent = 2, parent.Ino
 	case in.Type() == dfs.TypeLink:
-		in.target, in.Size = o.Target, uint64(len(o.Target))
+		in.Target, in.Size = o.Target, uint64(len(o.Target))
 	}
 	inheritGroup(in, parent, cred)
 	if err := tx.inheritACL(in, parent, o.Umask); err != nil {
@@ -76,7 +77,7 @@ func (o *Create) check() (mode uint32, err error) {
 	if err := checkName(o.Name); err != nil {
 		return 0, err
 	}
-	mode = o.Mode & (dfs.TypeMask | modePerm)
+	mode = o.Mode & (dfs.TypeMask | ModePerm)
 	switch mode & dfs.TypeMask {
 	case 0: // mknod(2): the same as a regular file
 		mode |= dfs.TypeFile
@@ -102,11 +103,11 @@ func (o *Create) check() (mode uint32, err error) {
 }
 
 // existing answers a Create whose name exists: open(2) with O_CREAT opens it.
-func (o *Create) existing(tx *tx, e dentry) (Reply, error) {
+func (o *Create) existing(tx *tx, e row.Dentry) (Reply, error) {
 	if t := o.Mode & dfs.TypeMask; o.Excl || t != 0 && t != dfs.TypeFile {
 		return Reply{}, dfs.EEXIST
 	}
-	if e.mode == dfs.TypeDir {
+	if e.Mode == dfs.TypeDir {
 		return Reply{}, dfs.EISDIR
 	}
 	in, err := tx.entryInode(e)
@@ -127,7 +128,7 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if err := tx.v.may(parent, &tx.c.Cred, mayWrite|mayExec); err != nil {
+	if err := tx.v.May(parent, &tx.c.Cred, MayWrite|MayExec); err != nil {
 		return Reply{}, err
 	}
 	if parent.Nlink == 0 {
@@ -136,12 +137,12 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 	if err := tx.checkIno(o.Ino); err != nil {
 		return Reply{}, err
 	}
-	in := tx.newInode(o.Ino, dfs.TypeFile|o.Mode&modePerm)
+	in := tx.newInode(o.Ino, dfs.TypeFile|o.Mode&ModePerm)
 	in.Layout, in.Area, in.Nlink = parent.Layout, parent.Area, 0
 	if !o.Excl {
 		in.Flags |= dfs.FlagTmpfile
 	} else if o.Rdev == format.HolderRdev && o.Parent == dfs.RootIno && root(&tx.c.Cred) && tx.memo.level >= TrustLevel {
-		in.Rdev, in.expired = o.Rdev, true // the files whose data it holds count for quotas already
+		in.Rdev, in.Expired = o.Rdev, true // the files whose data it holds count for quotas already
 	}
 	inheritGroup(in, parent, &tx.c.Cred)
 	if err := tx.inheritACL(in, parent, o.Umask); err != nil {
@@ -152,24 +153,24 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 }
 
 // newInode makes an inode of the caller with one name.
-func (tx *tx) newInode(ino dfs.Ino, mode uint32) *inode {
-	return &inode{Attr: dfs.Attr{
+func (tx *tx) newInode(ino dfs.Ino, mode uint32) *row.Inode {
+	return &row.Inode{Attr: dfs.Attr{
 		Ino: ino, Mode: mode, Nlink: 1, UID: tx.c.Cred.UID, GID: tx.c.Cred.GID,
 		Atime: tx.c.Time, Mtime: tx.c.Time, Btime: tx.c.Time,
 	}}
 }
 
 // created adds a new inode to those that flush writes.
-func (tx *tx) created(in *inode) {
+func (tx *tx) created(in *row.Inode) {
 	tx.keep(in)
 	tx.change(in)
-	tx.counts.files++
+	tx.counts.Files++
 }
 
 // checkIno refuses a number that the session was not given, or that is in use.
 func (tx *tx) checkIno(ino dfs.Ino) error {
 	granted := false
-	for _, r := range tx.tally.inodes {
+	for _, r := range tx.tally.Inodes {
 		granted = granted || r.Contains(uint64(ino))
 	}
 	if !granted {
@@ -184,7 +185,7 @@ func (tx *tx) checkIno(ino dfs.Ino) error {
 
 // inheritGroup sets the group of a new inode as Linux's inode_init_owner does. A setgid folder passes its group to
 // all new inodes, and its bit to subfolders. A program that is not in that group cannot make a setgid file.
-func inheritGroup(in, parent *inode, cred *dfs.Cred) {
+func inheritGroup(in, parent *row.Inode, cred *dfs.Cred) {
 	if parent.Mode&modeSetgid == 0 {
 		return
 	}
@@ -198,7 +199,7 @@ func inheritGroup(in, parent *inode, cred *dfs.Cred) {
 }
 
 // attr adds the inode to the reply, as it is when the operation ends.
-func (tx *tx) attr(in *inode) Reply {
+func (tx *tx) attr(in *row.Inode) Reply {
 	tx.settleWritten(in)
 	a := in.Attr
 	return Reply{Attr: &a}

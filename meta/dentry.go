@@ -5,34 +5,36 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // bucket is the entries of a folder whose names have the same hash, which is nearly always one.
 type bucket struct {
 	key  [17]byte
-	list []dentry
+	List []row.Dentry
 }
 
-func (v View) bucket(parent dfs.Ino, name string) (*bucket, error) {
+// Bucket returns the entries of a folder whose names have the hash of this name.
+func (v View) Bucket(parent dfs.Ino, name string) (*bucket, error) {
 	b := &bucket{}
-	k := appendKey2(b.key[:0], kindDentry, uint64(parent), v.hash(name))
-	val, err := v.r.Get(k)
+	k := row.AppendKey2(b.key[:0], row.KindDentry, uint64(parent), v.Hash(name))
+	val, err := v.Rows.Get(k)
 	if err != nil || val == nil {
 		return b, err
 	}
-	b.list, err = decodeDentries(val)
+	b.List, err = row.DecodeDentries(val)
 	return b, err
 }
 
-// find returns the position of a name in the bucket, or -1.
-func (b *bucket) find(name string) int {
-	return slices.IndexFunc(b.list, func(e dentry) bool { return e.name == name })
+// Find returns the position of a name in the bucket, or -1.
+func (b *bucket) Find(name string) int {
+	return slices.IndexFunc(b.List, func(e row.Dentry) bool { return e.Name == name })
 }
 
 // search finds a name in a folder that the caller may search. A removed folder that is still open has no names, and
 // gets none.
-func (tx *tx) search(dir *inode, name string) (b *bucket, i int, err error) {
-	if err := tx.v.may(dir, &tx.c.Cred, mayExec); err != nil {
+func (tx *tx) search(dir *row.Inode, name string) (b *bucket, i int, err error) {
+	if err := tx.v.May(dir, &tx.c.Cred, MayExec); err != nil {
 		return nil, -1, err
 	}
 	if dir.Nlink == 0 {
@@ -41,52 +43,52 @@ func (tx *tx) search(dir *inode, name string) (b *bucket, i int, err error) {
 	if len(name) > dfs.NameMax {
 		return nil, -1, dfs.ENAMETOOLONG
 	}
-	b, err = tx.v.bucket(dir.Ino, name)
+	b, err = tx.v.Bucket(dir.Ino, name)
 	if err != nil {
 		return nil, -1, err
 	}
-	return b, b.find(name), nil
+	return b, b.Find(name), nil
 }
 
 // mayAdd checks whether the caller may add a name to the folder.
-func (tx *tx) mayAdd(dir *inode, b *bucket) error {
-	if err := tx.v.may(dir, &tx.c.Cred, mayWrite|mayExec); err != nil {
+func (tx *tx) mayAdd(dir *row.Inode, b *bucket) error {
+	if err := tx.v.May(dir, &tx.c.Cred, MayWrite|MayExec); err != nil {
 		return err
 	}
-	if len(b.list) > slotMax {
+	if len(b.List) > row.SlotMax {
 		return dfs.ENOSPC
 	}
 	return nil
 }
 
 // addName adds an entry. Its slot, and so its cookie, stays the same until it is removed.
-func (tx *tx) addName(b *bucket, name string, in *inode) error {
-	e := dentry{name: name, ino: in.Ino, mode: in.Type()}
+func (tx *tx) addName(b *bucket, name string, in *row.Inode) error {
+	e := row.Dentry{Name: name, Ino: in.Ino, Mode: in.Type()}
 	i := 0
-	for i < len(b.list) && b.list[i].slot == e.slot {
-		e.slot++
+	for i < len(b.List) && b.List[i].Slot == e.Slot {
+		e.Slot++
 		i++
 	}
-	b.list = slices.Insert(b.list, i, e)
+	b.List = slices.Insert(b.List, i, e)
 	return cmp.Or(tx.saveBucket(b), tx.reorder(b, e, true))
 }
 
 // setName makes an entry lead to another inode. Its cookie stays the same.
-func (tx *tx) setName(b *bucket, i int, in *inode) error {
-	old := b.list[i]
-	b.list[i].ino, b.list[i].mode = in.Ino, in.Type()
-	return cmp.Or(tx.saveBucket(b), tx.reorder(b, old, false), tx.reorder(b, b.list[i], true))
+func (tx *tx) setName(b *bucket, i int, in *row.Inode) error {
+	old := b.List[i]
+	b.List[i].Ino, b.List[i].Mode = in.Ino, in.Type()
+	return cmp.Or(tx.saveBucket(b), tx.reorder(b, old, false), tx.reorder(b, b.List[i], true))
 }
 
 func (tx *tx) removeName(b *bucket, i int) error {
-	old := b.list[i]
-	b.list = slices.Delete(b.list, i, i+1)
+	old := b.List[i]
+	b.List = slices.Delete(b.List, i, i+1)
 	return cmp.Or(tx.saveBucket(b), tx.reorder(b, old, false))
 }
 
 func (tx *tx) saveBucket(b *bucket) error {
-	if len(b.list) == 0 {
+	if len(b.List) == 0 {
 		return tx.t.Delete(b.key[:])
 	}
-	return tx.t.Set(b.key[:], encodeDentries(tx.value[:0], b.list))
+	return tx.t.Set(b.key[:], row.EncodeDentries(tx.value[:0], b.List))
 }

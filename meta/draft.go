@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -27,25 +28,25 @@ func (o *Draft) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	in := tx.newInode(o.Ino, dfs.TypeFile|0o600)
-	in.Layout, in.Area, in.Nlink, in.Flags, in.expired = o.Layout, w.dir.Area, 0, dfs.FlagTmpfile, o.Joins
+	in.Layout, in.Area, in.Nlink, in.Flags, in.Expired = o.Layout, w.dir.Area, 0, dfs.FlagTmpfile, o.Joins
 	inheritGroup(in, w.dir, &tx.c.Cred)
 	tx.created(in)
 	return tx.attr(in), tx.orphan(in.Ino)
 }
 
 // checkLayout refuses a layout that no inode has had, because its placement groups have no homes.
-func (tx *tx) checkLayout(l dfs.Layout, dir *inode) error {
+func (tx *tx) checkLayout(l dfs.Layout, dir *row.Inode) error {
 	if l == dir.Layout {
 		return nil
 	}
-	if b, err := tx.t.Get(key1(kindLayout, uint64(l))); err != nil || b == nil {
+	if b, err := tx.t.Get(row.Key1(row.KindLayout, uint64(l))); err != nil || b == nil {
 		return orVerdict(err, object.Foreign)
 	}
 	return nil
 }
 
 // draft reads a file that has had no name yet.
-func (tx *tx) draft(ino dfs.Ino) (*inode, error) {
+func (tx *tx) draft(ino dfs.Ino) (*row.Inode, error) {
 	in, err := tx.stale(ino)
 	if err == nil && (tx.tally == nil || in.Nlink != 0 || in.Flags&dfs.FlagTmpfile == 0) {
 		err = dfs.EINVAL
@@ -67,22 +68,22 @@ func (o *Fill) apply(tx *tx) (Reply, error) {
 	if stale, err := tx.checkFill(in, o.Extents); err != nil || stale {
 		return Reply{StaleMap: stale}, err
 	}
-	in.newBytes()
+	in.NewBytes()
 	tx.change(in)
 	return Reply{}, tx.fill(in, o.Extents)
 }
 
 // checkFill is checkFile. It also reports stale for bytes whose Commit was refused.
-func (tx *tx) checkFill(in *inode, extents []dfs.Extent) (stale bool, err error) {
+func (tx *tx) checkFill(in *row.Inode, extents []dfs.Extent) (stale bool, err error) {
 	for _, e := range extents {
-		if c, err := tx.chunk(e.Chunk); err != nil || c == nil || e.Record >= c.committed {
+		if c, err := tx.chunk(e.Chunk); err != nil || c == nil || e.Record >= c.Committed {
 			return err == nil, err
 		}
 	}
 	return tx.checkFile(&FileCommit{Extents: extents}, in, tx.c.Session)
 }
 
-func (tx *tx) fill(in *inode, extents []dfs.Extent) (err error) {
+func (tx *tx) fill(in *row.Inode, extents []dfs.Extent) (err error) {
 	for _, e := range extents {
 		err = cmp.Or(err, tx.write(in, e))
 	}
@@ -108,22 +109,22 @@ func (o *Splice) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	// A file without a name may have lost some extents to Reap.
-	if _, from, err := tx.v.behind(o.Range.From); err != nil || from.Written != o.Written || from.Nlink == 0 {
+	if _, from, err := tx.v.Behind(o.Range.From); err != nil || from.Written != o.Written || from.Nlink == 0 {
 		return Reply{}, orVerdict(err, dfs.ESTALE)
 	}
-	joins := to.expired
+	joins := to.Expired
 	rep, err := o.Range.apply(tx)
-	if to.expired = joins; errors.Is(err, dfs.EOPNOTSUPP) {
+	if to.Expired = joins; errors.Is(err, dfs.EOPNOTSUPP) {
 		err = object.Foreign
 	}
 	return rep, err
 }
 
 // chargeOfDraft returns what so many more bytes of a draft count for.
-func (v View) chargeOfDraft(ino dfs.Ino, bytes int64) (charge, error) {
-	in, err := v.stale(ino)
-	if err != nil || in.expired {
-		return charge{}, err
+func (v View) chargeOfDraft(ino dfs.Ino, bytes int64) (row.Charge, error) {
+	in, err := v.ExistingInode(ino)
+	if err != nil || in.Expired {
+		return row.Charge{}, err
 	}
-	return charge{in.Account(), dfs.Use{Bytes: bytes}}, nil
+	return row.Charge{Account: in.Account(), Use: dfs.Use{Bytes: bytes}}, nil
 }

@@ -1,5 +1,7 @@
 package meta
 
+import "dfs/meta/row"
+
 // apply drops the records of sealed chunks without live bytes. Their servers delete the chunks after their next
 // report.
 func (o *DropChunks) apply(tx *tx) (Reply, error) {
@@ -12,10 +14,10 @@ func (o *DropChunks) apply(tx *tx) (Reply, error) {
 		if err != nil {
 			return Reply{}, err
 		}
-		if c == nil || !c.droppable {
+		if c == nil || !c.Droppable {
 			continue
 		}
-		for _, k := range [...][]byte{key1(kindChunk, uint64(id)), key1(kindDroppable, uint64(id))} {
+		for _, k := range [...][]byte{row.Key1(row.KindChunk, uint64(id)), row.Key1(row.KindDroppable, uint64(id))} {
 			if err := tx.t.Delete(k); err != nil {
 				return Reply{}, err
 			}
@@ -23,7 +25,7 @@ func (o *DropChunks) apply(tx *tx) (Reply, error) {
 		if err := tx.countGroup(id, -1); err != nil {
 			return Reply{}, err
 		}
-		tx.counts.records--
+		tx.counts.Records--
 		rep.Dropped = append(rep.Dropped, id)
 	}
 	return rep, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // EndArea takes the border of a folder away: its inodes, and the areas in it, go to the area above. Meanwhile the row of
@@ -17,11 +18,11 @@ type EndArea struct {
 }
 
 func (o *EndArea) apply(tx *tx) (Reply, error) {
-	a, err := tx.v.area(o.Ino)
-	if err = cmp.Or(err, tx.needOwn()); err != nil || a == nil || a.gone && !a.open {
+	a, err := tx.v.AreaRow(o.Ino)
+	if err = cmp.Or(err, tx.needOwn()); err != nil || a == nil || a.Gone && !a.Open {
 		return Reply{}, err
 	}
-	if !a.gone {
+	if !a.Gone {
 		if needed, err := tx.v.NeedsBorder(o.Ino); err != nil || needed {
 			return Reply{}, orVerdict(err, dfs.EBUSY)
 		}
@@ -31,67 +32,67 @@ func (o *EndArea) apply(tx *tx) (Reply, error) {
 		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)
 	}
 	for _, ino := range append([]dfs.Ino{o.Ino}, o.Inodes...) {
-		err = cmp.Or(err, tx.leave(ino, o.Ino, a.above))
+		err = cmp.Or(err, tx.leave(ino, o.Ino, a.Above))
 	}
-	if o.Done && tx.memo.lastSnapshot != 0 { // a later area of this folder has other files, so it cannot be trimmed from these snapshots
-		err = cmp.Or(err, tx.t.Set(areaKey(tableReady, uint64(o.Ino)), encodeNumber(nil, tx.memo.lastSnapshot)))
+	if o.Done && tx.memo.LastSnapshot != 0 { // a later area of this folder has other files, so it cannot be trimmed from these snapshots
+		err = cmp.Or(err, tx.t.Set(row.AreaKey(row.TableReady, uint64(o.Ino)), row.EncodeNumber(nil, tx.memo.LastSnapshot)))
 	}
-	k := key1(kindArea, uint64(o.Ino))
-	if err = cmp.Or(err, tx.dropAreaRows(o.Ino)); o.Done && a.above == 0 {
+	k := row.Key1(row.KindArea, uint64(o.Ino))
+	if err = cmp.Or(err, tx.dropAreaRows(o.Ino)); o.Done && a.Above == 0 {
 		return Reply{}, cmp.Or(err, tx.t.Delete(k))
 	}
-	return Reply{}, cmp.Or(err, tx.t.Set(k, (&area{above: a.above, gone: true, open: !o.Done}).encode(nil)))
+	return Reply{}, cmp.Or(err, tx.t.Set(k, (&row.Area{Above: a.Above, Gone: true, Open: !o.Done}).Encode(nil)))
 }
 
 // leave gives an inode or an inner area of one area to another.
 func (tx *tx) leave(ino, from, to dfs.Ino) error {
 	in, err := tx.inode(ino)
 	if in != nil && in.Area == from {
-		in.enter(to)
+		enterArea(in, to)
 	}
-	inner, innerErr := tx.v.area(ino)
-	if err = cmp.Or(err, innerErr); err != nil || inner == nil || inner.above != from {
+	inner, innerErr := tx.v.AreaRow(ino)
+	if err = cmp.Or(err, innerErr); err != nil || inner == nil || inner.Above != from {
 		return err
 	}
-	inner.above = to
+	inner.Above = to
 	delete(tx.memo.areas, ino)
-	return tx.t.Set(key1(kindArea, uint64(ino)), inner.encode(nil))
+	return tx.t.Set(row.Key1(row.KindArea, uint64(ino)), inner.Encode(nil))
 }
 
 // NeedsBorder reports whether an area has a quota, a history of its own, a limited session or a running clone. Without
 // those, the same snapshots have it and the area above. The leader knows of certificates.
 func (v View) NeedsBorder(folder dfs.Ino) (bool, error) {
 	n := uint64(folder)
-	for _, k := range [...][]byte{QuotaID{FolderQuota, n}.key(), key1(kindHistoryLimit, n), areaKey(tableSchedule, n)} {
-		if b, err := v.r.Get(k); err != nil || b != nil {
+	for _, k := range [...][]byte{QuotaID{Kind: FolderQuota, Number: n}.Key(), row.Key1(row.KindHistoryLimit, n), row.AreaKey(row.TableSchedule, n)} {
+		if b, err := v.Rows.Get(k); err != nil || b != nil {
 			return true, err
 		}
 	}
 	own, ownErr := v.AreaSnapshots(folder)
 	jobs, jobsErr := v.TreeJobs()
 	needed := len(own) > 0 || slices.ContainsFunc(jobs, func(j *TreeJob) bool { return !j.State.Ended() && (j.Area == folder || j.From == folder) })
-	err := v.tallies(func(_ dfs.SessionID, t *tally) { needed = needed || t.area.Real() == folder })
+	err := v.tallies(func(_ dfs.SessionID, t *row.Tally) { needed = needed || t.Area.Real() == folder })
 	return needed, cmp.Or(ownErr, jobsErr, err)
 }
 
 // Ending reports whether a folder is losing its border.
 func (v View) Ending(folder dfs.Ino) (bool, error) {
-	a, err := v.area(folder)
-	return a != nil && a.gone && a.open, err
+	a, err := v.AreaRow(folder)
+	return a != nil && a.Gone && a.Open, err
 }
 
 // LeftIn lists about limit inodes and inner areas that an ending area still has, from a number on. It reads all inodes:
 // programs can move folders out meanwhile, and removed files are in no tree.
 func (v View) LeftIn(folder, from dfs.Ino, limit int, stop func() error) (list []dfs.Ino, err error) {
-	err = v.r.Scan(key0(kindArea), key0(kindArea+1), func(k, b []byte) (bool, error) {
-		a, err := decodeArea(b)
-		if a.above == folder {
-			list = append(list, dfs.Ino(number(k, 0)))
+	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, b []byte) (bool, error) {
+		a, err := row.DecodeArea(b)
+		if a.Above == folder {
+			list = append(list, dfs.Ino(row.Number(k, 0)))
 		}
 		return true, err
 	})
-	err = cmp.Or(err, v.r.Scan(key1(kindInode, uint64(from)), key0(kindInode+1), func(k, b []byte) (bool, error) {
-		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
+	err = cmp.Or(err, v.Rows.Scan(row.Key1(row.KindInode, uint64(from)), row.Key0(row.KindInode+1), func(k, b []byte) (bool, error) {
+		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b)
 		if in.Area == folder {
 			list = append(list, in.Ino)
 		}

@@ -4,16 +4,8 @@ import (
 	"encoding/binary"
 
 	"dfs"
+	"dfs/meta/row"
 )
-
-// Entry is a value that only the leader reads, such as a certificate that it has signed. Entries with the same purpose
-// are one table.
-type Entry struct {
-	Table    uint32
-	Key      uint64
-	Revision uint64 // counts the changes of the entry, from 1
-	Value    []byte // empty: the entry is removed
-}
 
 // Tables of entries.
 const (
@@ -78,37 +70,30 @@ func (o *PutEntries) apply(tx *tx) (Reply, error) {
 }
 
 func (tx *tx) putEntry(e *Entry) error {
-	k := key2(kindEntry, uint64(e.Table), e.Key)
+	k := row.Key2(row.KindEntry, uint64(e.Table), e.Key)
 	if len(e.Value) == 0 {
 		return tx.t.Delete(k)
 	}
-	return tx.t.Set(k, append(binary.AppendUvarint([]byte{rowVersion}, e.Revision), e.Value...))
-}
-
-func decodeEntry(k, b []byte) (Entry, error) {
-	e := Entry{Table: uint32(number(k, 0)), Key: number(k, 1)}
-	d := decode("entry", b)
-	e.Revision, e.Value = d.Uvarint(), d.Rest()
-	return e, d.Done()
+	return tx.t.Set(k, append(binary.AppendUvarint([]byte{row.Version}, e.Revision), e.Value...))
 }
 
 // Entry returns an entry. Its revision is 0 if there is none.
 func (v View) Entry(table uint32, key uint64) (Entry, error) {
-	k := key2(kindEntry, uint64(table), key)
-	b, err := v.r.Get(k)
+	k := row.Key2(row.KindEntry, uint64(table), key)
+	b, err := v.Rows.Get(k)
 	if err != nil || b == nil {
 		return Entry{Table: table, Key: key}, err
 	}
-	return decodeEntry(k, b)
+	return row.DecodeEntry(k, b)
 }
 
 // LastEntry returns the greatest key of a table, or 0.
 func (v View) LastEntry(table uint32) (key uint64, err error) {
-	k, _, err := v.r.Last(key1(kindEntry, uint64(table)), after(kindEntry, uint64(table)))
+	k, _, err := v.Rows.Last(row.Key1(row.KindEntry, uint64(table)), row.After(row.KindEntry, uint64(table)))
 	if err != nil || k == nil {
 		return 0, err
 	}
-	return number(k, 1), nil
+	return row.Number(k, 1), nil
 }
 
 // Entries lists a table in the order of its keys, from one key on.
@@ -122,8 +107,8 @@ func (v View) Entries(table uint32, from uint64, limit int) (list []Entry, err e
 
 // EachEntry calls fn for the entries of a table from one key on, until it returns false.
 func (v View) EachEntry(table uint32, from uint64, fn func(Entry) (bool, error)) error {
-	return v.r.Scan(key2(kindEntry, uint64(table), from), after(kindEntry, uint64(table)), func(k, b []byte) (bool, error) {
-		e, err := decodeEntry(k, b)
+	return v.Rows.Scan(row.Key2(row.KindEntry, uint64(table), from), row.After(row.KindEntry, uint64(table)), func(k, b []byte) (bool, error) {
+		e, err := row.DecodeEntry(k, b)
 		if err != nil {
 			return false, err
 		}

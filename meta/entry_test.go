@@ -1,9 +1,10 @@
-package meta
+package meta_test
 
 import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 func TestEntriesChangeTogetherOrNotAtAll(t *testing.T) {
@@ -19,7 +20,7 @@ func TestEntriesChangeTogetherOrNotAtAll(t *testing.T) {
 	put(dfs.EAGAIN, Entry{Table: 1, Key: 5, Revision: 3, Value: []byte("early")})
 	put(dfs.EINVAL, Entry{Table: 1, Key: 5, Value: []byte("no revision")})
 	put(dfs.EINVAL, Entry{Table: 1, Key: 7, Revision: 1, Value: make([]byte, EntryBytesMax+1)})
-	put(dfs.EINVAL, make([]Entry, entriesMax+1)...)
+	put(dfs.EINVAL, make([]Entry, EntriesMax+1)...)
 	put(dfs.OK, Entry{Table: 1, Key: 5, Revision: 2, Value: []byte("c")}, Entry{Table: 1, Key: 9, Revision: 1, Value: []byte("d")}, Entry{Table: 2, Key: 5, Revision: 2})
 
 	v := NewView(b.table)

@@ -4,27 +4,20 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // cutMax is how many extents a truncation to zero removes itself. Reap removes those of a larger file: see
 // sheds. It is a multiple of StepMax.
 const cutMax = 4096
 
-// bodyOf returns the number under which the inode's extents are kept.
-func (in *inode) bodyOf() uint64 {
-	if in.body != 0 {
-		return uint64(in.body)
-	}
-	return uint64(in.Ino)
-}
-
 // truncate sets the size, and removes the extents beyond it.
 //
 // Truncating a file of terabytes must not delay the Raft log. So its extents become those of a new orphan, an inode
 // that never had a name. From then on the file keeps its extents under that orphan's number, which nothing else
 // uses.
-func (tx *tx) truncate(in *inode, size uint64) error {
-	in.writer = writer{}
+func (tx *tx) truncate(in *row.Inode, size uint64) error {
+	in.Writer = row.Writer{}
 	if sheds, err := tx.v.sheds(in, size, tx.memo.level); err != nil {
 		return err
 	} else if sheds {
@@ -41,7 +34,7 @@ func (tx *tx) truncate(in *inode, size uint64) error {
 
 // sheds reports whether a truncation gives the file's extents to an orphan, in a state of some level. More than cutMax
 // extents must go. Below level 8 none may stay, and from then on StepMax.
-func (v View) sheds(in *inode, size uint64, level uint32) (bool, error) {
+func (v View) sheds(in *row.Inode, size uint64, level uint32) (bool, error) {
 	if size > 0 && level < 8 {
 		return false, nil
 	}
@@ -54,7 +47,7 @@ func (v View) sheds(in *inode, size uint64, level uint32) (bool, error) {
 }
 
 // shedBehind is shed, and gives the file its extents before a size again.
-func (tx *tx) shedBehind(in *inode, size uint64) error {
+func (tx *tx) shedBehind(in *row.Inode, size uint64) error {
 	var staying []dfs.Extent
 	var err error
 	if size > 0 {
@@ -72,34 +65,34 @@ func (tx *tx) shedBehind(in *inode, size uint64) error {
 }
 
 // shed moves all extents of a file to a new orphan.
-func (tx *tx) shed(in *inode) error {
+func (tx *tx) shed(in *row.Inode) error {
 	ino, err := tx.nextIno()
 	if err != nil {
 		return err
 	}
-	ghost := &inode{Attr: in.Attr, body: dfs.Ino(in.bodyOf()), lastIn: in.lastIn, expired: in.expired || in.trashed != 0}
+	ghost := &row.Inode{Attr: in.Attr, Body: dfs.Ino(in.BodyOf()), LastIn: in.LastIn, Expired: in.Expired || in.Trashed != 0}
 	if ghost.Ino, ghost.Nlink = ino, 0; in.Nlink > 0 {
-		ghost.lastIn = tx.memo.newest()
+		ghost.LastIn = tx.memo.Newest()
 	}
 	tx.keep(ghost)
 	tx.change(ghost)
-	tx.counts.files++
-	in.body, in.Size, in.Alloc = ghost.Ino, 0, 0
+	tx.counts.Files++
+	in.Body, in.Size, in.Alloc = ghost.Ino, 0, 0
 	return tx.orphan(ghost.Ino)
 }
 
-// nextIno takes an inode number that no session gets.
+// NextIno takes an inode number that no session gets.
 func (tx *tx) nextIno() (dfs.Ino, error) {
-	c, err := tx.v.counters()
+	c, err := tx.v.CountersRow()
 	if err != nil {
 		return 0, err
 	}
-	c.nextIno++
-	return dfs.Ino(c.nextIno - 1), tx.t.Set(key0(kindCounters), c.encode(nil))
+	c.NextIno++
+	return dfs.Ino(c.NextIno - 1), tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil))
 }
 
 // cut removes the bytes in [off, end) from the extents of a file.
-func (tx *tx) cut(in *inode, off, end uint64) error {
+func (tx *tx) cut(in *row.Inode, off, end uint64) error {
 	if in.Alloc == 0 {
 		return nil
 	}
@@ -115,11 +108,11 @@ func (tx *tx) cut(in *inode, off, end uint64) error {
 			if err := tx.t.Delete(tx.extentKey(in, e.Off)); err != nil {
 				return err
 			}
-		} else if err := tx.setExtent(in, head(e, off)); err != nil {
+		} else if err := tx.setExtent(in, Head(e, off)); err != nil {
 			return err
 		}
 		if e.End() > end {
-			if err := tx.setExtent(in, tail(e, end)); err != nil {
+			if err := tx.setExtent(in, Tail(e, end)); err != nil {
 				return err
 			}
 		}
@@ -128,13 +121,13 @@ func (tx *tx) cut(in *inode, off, end uint64) error {
 			return err
 		}
 		in.Alloc -= uint64(n)
-		tx.counts.bytes -= n
+		tx.counts.Bytes -= n
 	}
 	return nil
 }
 
 // overlapping lists the rows of a file that have bytes in [off, end).
-func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
+func (v View) overlapping(in *row.Inode, off, end uint64) ([]dfs.Extent, error) {
 	var list []dfs.Extent
 	first, err := v.extentBefore(in, off)
 	if err != nil {
@@ -143,8 +136,8 @@ func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
 	if first.End() > off {
 		list = append(list, first)
 	}
-	err = v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
+	err = v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), off), row.Key2(row.KindExtent, in.BodyOf(), end), func(k, b []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
 		list = append(list, e)
 		return true, err
 	})
@@ -152,23 +145,23 @@ func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
 }
 
 // extentBefore returns the last extent that begins before off and may reach it; one of length 0 when there is none.
-func (v View) extentBefore(in *inode, off uint64) (dfs.Extent, error) {
-	if at, ok := v.joined.of(in.bodyOf()); ok && at < off {
-		b, err := v.r.Get(key2(kindExtent, in.bodyOf(), at))
+func (v View) extentBefore(in *row.Inode, off uint64) (dfs.Extent, error) {
+	if at, ok := v.joined.of(in.BodyOf()); ok && at < off {
+		b, err := v.Rows.Get(row.Key2(row.KindExtent, in.BodyOf(), at))
 		if err != nil {
 			return dfs.Extent{}, err
 		}
 		if b != nil {
-			if e, err := decodeExtent(at, b); err != nil || e.End() >= off {
+			if e, err := row.DecodeExtent(at, b); err != nil || e.End() >= off {
 				return e, err
 			}
 		}
 	}
-	k, b, err := v.r.Last(key2(kindExtent, in.bodyOf(), off-min(off, seriesBytes)), key2(kindExtent, in.bodyOf(), off))
+	k, b, err := v.Rows.Last(row.Key2(row.KindExtent, in.BodyOf(), off-min(off, row.SeriesBytes)), row.Key2(row.KindExtent, in.BodyOf(), off))
 	if err != nil || k == nil {
 		return dfs.Extent{}, err
 	}
-	return decodeExtent(number(k, 1), b)
+	return row.DecodeExtent(row.Number(k, 1), b)
 }
 
 // joinMarks has, for some bodies, the offset of the extent that has last grown by a join. The parts of a large overwrite
@@ -189,15 +182,15 @@ func (m *joinMarks) of(body uint64) (off uint64, ok bool) {
 	return mark.off, mark.body == body
 }
 
-// head returns the part of e before off.
-func head(e dfs.Extent, off uint64) dfs.Extent {
+// Head returns the part of e before off.
+func Head(e dfs.Extent, off uint64) dfs.Extent {
 	e.Len = uint32(off - e.Off)
 	return e
 }
 
-// tail returns the part of e from off on.
-func tail(e dfs.Extent, off uint64) dfs.Extent {
-	n, series := uint32(off-e.Off), IsSeries(e)
+// Tail returns the part of e from off on.
+func Tail(e dfs.Extent, off uint64) dfs.Extent {
+	n, series := uint32(off-e.Off), row.IsSeries(e)
 	e.Off, e.Len, e.Start = off, e.Len-n, e.Start+n
 	if series {
 		e.Record, e.Start = e.Record+e.Start/e.RecordLen*fullRecordSpace(e.Chunk), e.Start%e.RecordLen
@@ -205,38 +198,38 @@ func tail(e dfs.Extent, off uint64) dfs.Extent {
 	return e
 }
 
-// joins reports whether f continues e, in the file and in the record.
-func joins(e, f dfs.Extent) bool {
+// Joins reports whether f continues e, in the file and in the record.
+func Joins(e, f dfs.Extent) bool {
 	return e.Len > 0 && f.Len > 0 && e.End() == f.Off && e.Chunk == f.Chunk && e.Record == f.Record &&
-		e.RecordLen == f.RecordLen && e.Start+e.Len == f.Start && !IsSeries(f)
+		e.RecordLen == f.RecordLen && e.Start+e.Len == f.Start && !row.IsSeries(f)
 }
 
-func (tx *tx) extentKey(in *inode, off uint64) []byte {
-	return appendKey2(tx.key[:0], kindExtent, in.bodyOf(), off)
+func (tx *tx) extentKey(in *row.Inode, off uint64) []byte {
+	return row.AppendKey2(tx.key[:0], row.KindExtent, in.BodyOf(), off)
 }
 
-func (tx *tx) setExtent(in *inode, e dfs.Extent) error {
-	if tx.memo.reaped.body == in.bodyOf() {
+func (tx *tx) setExtent(in *row.Inode, e dfs.Extent) error {
+	if tx.memo.reaped.body == in.BodyOf() {
 		tx.memo.reaped = reapMark{}
 	}
-	return tx.t.Set(tx.extentKey(in, e.Off), encodeExtent(tx.value[:0], e))
+	return tx.t.Set(tx.extentKey(in, e.Off), row.EncodeExtent(tx.value[:0], e))
 }
 
 // write puts an extent into a file, over what was there. The file grows to its end. No extent ends after the size,
 // so there is nothing to cut at or after it.
-func (tx *tx) write(in *inode, e dfs.Extent) error {
+func (tx *tx) write(in *row.Inode, e dfs.Extent) error {
 	if e.Off < in.Size {
 		if err := tx.cut(in, e.Off, e.End()); err != nil {
 			return err
 		}
 	}
 	in.Alloc += uint64(e.Len)
-	tx.counts.bytes += int64(e.Len)
+	tx.counts.Bytes += int64(e.Len)
 	if err := tx.live(e.Chunk, int64(e.Len)); err != nil {
 		return err
 	}
 	e, err := tx.extend(in, e)
-	if err == nil && in.Size > 0 && !IsSeries(e) && e.Record < tx.chunks[e.Chunk].before {
+	if err == nil && in.Size > 0 && !row.IsSeries(e) && e.Record < tx.chunks[e.Chunk].Before {
 		e, err = tx.join(in, e)
 	}
 	if err != nil {
@@ -248,22 +241,22 @@ func (tx *tx) write(in *inode, e dfs.Extent) error {
 
 // join merges e with the extents beside it, if they are parts of the same record. Only a record that an earlier
 // command has committed can have some.
-func (tx *tx) join(in *inode, e dfs.Extent) (dfs.Extent, error) {
+func (tx *tx) join(in *row.Inode, e dfs.Extent) (dfs.Extent, error) {
 	prev, err := tx.v.extentBefore(in, e.Off)
 	if err != nil {
 		return e, err
 	}
-	if joins(prev, e) {
+	if Joins(prev, e) {
 		prev.Len += e.Len
 		e = prev
-		tx.memo.joined.note(in.bodyOf(), e.Off)
+		tx.memo.joined.note(in.BodyOf(), e.Off)
 	}
 	v, err := tx.t.Get(tx.extentKey(in, e.End()))
 	if err != nil || v == nil {
 		return e, err
 	}
-	next, err := decodeExtent(e.End(), v)
-	if err != nil || !joins(e, next) {
+	next, err := row.DecodeExtent(e.End(), v)
+	if err != nil || !Joins(e, next) {
 		return e, err
 	}
 	e.Len += next.Len

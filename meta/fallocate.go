@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // apply changes at most extentsEach extents. Reply.More says that there are more, and that the same command
 // continues.
@@ -30,7 +33,7 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 		in.Size = max(in.Size, end)
 	}
 	if in.Size != size || in.Alloc != alloc {
-		in.newBytes()
+		in.NewBytes()
 	}
 	if err := tx.written(in); err != nil {
 		return Reply{}, err
@@ -40,7 +43,7 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 }
 
 // check refuses what fallocate(2) refuses, and reports whether the command removes bytes.
-func (o *Fallocate) check(in *inode) (holes bool, err error) {
+func (o *Fallocate) check(in *row.Inode) (holes bool, err error) {
 	switch end := o.Off + o.Len; {
 	case !in.IsFile():
 		return false, dfs.ENODEV
@@ -62,14 +65,14 @@ func (o *Fallocate) check(in *inode) (holes bool, err error) {
 const extentsEach = 4096
 
 // bound shortens [off, end) so that it has at most extentsEach extents.
-func (v View) bound(in *inode, off, end uint64) (uint64, error) {
+func (v View) bound(in *row.Inode, off, end uint64) (uint64, error) {
 	if in.Alloc == 0 {
 		return end, nil
 	}
 	n := 0
-	err := v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
+	err := v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), off), row.Key2(row.KindExtent, in.BodyOf(), end), func(k, _ []byte) (bool, error) {
 		if n++; n > extentsEach {
-			end = number(k, 1)
+			end = row.Number(k, 1)
 		}
 		return n <= extentsEach, nil
 	})
@@ -77,8 +80,8 @@ func (v View) bound(in *inode, off, end uint64) (uint64, error) {
 }
 
 // written notes that the caller has just written to a file.
-func (tx *tx) written(in *inode) error {
-	in.writer = writer{}
+func (tx *tx) written(in *row.Inode) error {
+	in.Writer = row.Writer{}
 	in.Mtime = tx.c.Time
 	if tx.c.Cred.UID != 0 {
 		in.KillSuid()

@@ -4,76 +4,78 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Snapshots have no quotas, schedules, limits of history or trash rules. From TrustLevel on, the last ones of a freed
 // folder stay in FormerRulesTable, and a restore gives them to the folder's heir.
 
-// folderRules is these four rows of a folder; empty: it has none.
-type folderRules struct{ quota, schedule, limit, trash string }
+// FolderRules is these four rows of a folder; empty: it has none.
+type FolderRules struct{ quota, schedule, limit, trash string }
 
-func (r folderRules) needBorder() bool { return r.quota+r.schedule+r.limit != "" }
+// NeedBorder reports whether the rules make the folder a subvolume.
+func (r FolderRules) NeedBorder() bool { return r.quota+r.schedule+r.limit != "" }
 
-// rulesOf reads the rules that a folder has, or had when it was freed.
-func (v View) rulesOf(folder dfs.Ino) (folderRules, error) {
+// RulesOf reads the rules that a folder has, or had when it was freed.
+func (v View) RulesOf(folder dfs.Ino) (FolderRules, error) {
 	n := uint64(folder)
 	e, err := v.Entry(FormerRulesTable, n)
 	if e.Revision != 0 {
-		d := decode("former rules", e.Value)
-		r := folderRules{d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax)}
+		d := row.Decode("former rules", e.Value)
+		r := FolderRules{d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax)}
 		return r, cmp.Or(err, d.Done())
 	}
-	row := func(k []byte) string {
-		b, failure := v.r.Get(k)
+	stored := func(k []byte) string {
+		b, failure := v.Rows.Get(k)
 		err = cmp.Or(err, failure)
 		return string(b)
 	}
-	r := folderRules{quota: row(QuotaID{FolderQuota, n}.key()), limit: row(key1(kindHistoryLimit, n)), trash: row(key1(kindTrashRule, n))}
+	r := FolderRules{quota: stored(QuotaID{Kind: FolderQuota, Number: n}.Key()), limit: stored(row.Key1(row.KindHistoryLimit, n)), trash: stored(row.Key1(row.KindTrashRule, n))}
 	s, failure := v.Schedule(folder)
-	if s.gaps = nil; s.Own {
-		r.schedule = string(s.encode(nil))
+	if s.Gaps = nil; s.Own {
+		r.schedule = string(s.Encode(nil))
 	}
 	return r, cmp.Or(err, failure)
 }
 
 // keepRules notes the rules of a folder that is being freed, if a snapshot may have it.
-func (tx *tx) keepRules(in *inode) error {
+func (tx *tx) keepRules(in *row.Inode) error {
 	if _, has := tx.memo.trashRules[in.Ino]; tx.memo.level < TrustLevel || !has && in.Area != in.Ino {
 		return nil
 	}
-	holder, holderErr := tx.memo.holder(tx.v, in.Area, in.lastIn)
-	r, err := tx.v.rulesOf(in.Ino)
-	if err = cmp.Or(err, holderErr); err != nil || holder == 0 || r == (folderRules{}) {
+	holder, holderErr := tx.memo.Holder(tx.v, in.Area, in.LastIn)
+	r, err := tx.v.RulesOf(in.Ino)
+	if err = cmp.Or(err, holderErr); err != nil || holder == 0 || r == (FolderRules{}) {
 		return err
 	}
-	b := appendString(appendString(appendString(appendString([]byte{rowVersion}, r.quota), r.schedule), r.limit), r.trash)
+	b := row.AppendString(row.AppendString(row.AppendString(row.AppendString([]byte{row.Version}, r.quota), r.schedule), r.limit), r.trash)
 	return tx.putEntry(&Entry{Table: FormerRulesTable, Key: uint64(in.Ino), Revision: 1, Value: b})
 }
 
 // inheritRules gives a new folder the rules of an old one. It is empty, so there is nothing to number or count.
-func (tx *tx) inheritRules(heir, old *inode) error {
+func (tx *tx) inheritRules(heir, old *row.Inode) error {
 	if !heir.IsDir() || tx.memo.level < TrustLevel {
 		return nil
 	}
-	r, err := tx.v.rulesOf(old.Ino)
+	r, err := tx.v.RulesOf(old.Ino)
 	n := uint64(heir.Ino)
 	if r.trash != "" {
-		rule, failure := decodeTrashRule([]byte(r.trash))
+		rule, failure := row.DecodeTrashRule([]byte(r.trash))
 		err = cmp.Or(err, failure, tx.putTrashRule(heir.Ino, rule, false))
 	}
-	if err != nil || !r.needBorder() {
+	if err != nil || !r.NeedBorder() {
 		return err
 	}
-	err = tx.t.Set(key1(kindArea, n), (&area{above: heir.Area, whole: true}).encode(nil))
+	err = tx.t.Set(row.Key1(row.KindArea, n), (&row.Area{Above: heir.Area, Whole: true}).Encode(nil))
 	if heir.Area = heir.Ino; r.quota != "" {
-		q, failure := decodeQuota(QuotaID{FolderQuota, n}, []byte(r.quota))
+		q, failure := row.DecodeQuota(QuotaID{Kind: FolderQuota, Number: n}, []byte(r.quota))
 		err = cmp.Or(err, failure, tx.putQuota(&Quota{ID: q.ID, Max: q.Max, Soft: q.Soft, Grace: q.Grace, Counted: true, Since: tx.c.Time}))
 	}
 	if r.limit != "" {
-		err = cmp.Or(err, tx.t.Set(key1(kindHistoryLimit, n), []byte(r.limit)))
+		err = cmp.Or(err, tx.t.Set(row.Key1(row.KindHistoryLimit, n), []byte(r.limit)))
 	}
 	if r.schedule != "" {
-		s, failure := decodeSchedule(heir.Ino, []byte(r.schedule))
+		s, failure := row.DecodeSchedule(heir.Ino, []byte(r.schedule))
 		err = cmp.Or(err, failure, tx.scheduleVolume(heir.Ino, s.Schedule))
 	}
 	return err

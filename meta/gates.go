@@ -7,32 +7,34 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file decides who may enter a folder of a snapshot. The past gives no right that a user did not have then, or has lost
 // since. See docs/internals/snapshots.md.
 
-// version is a folder as one view has it.
-type version struct {
-	*inode
-	rows View
+// Version is a folder as one view has it.
+type Version struct {
+	*row.Inode
+	Rows View
 }
 
-func (f version) may(cred *dfs.Cred, mask uint32) error { return f.rows.may(f.inode, cred, mask) }
+// May returns EACCES unless this version gives the user all rights of a mask.
+func (f Version) May(cred *dfs.Cred, mask uint32) error { return f.Rows.May(f.Inode, cred, mask) }
 
 // open reports whether each user has the rights of a mask.
-func (f version) open(mask uint32) bool {
+func (f Version) open(mask uint32) bool {
 	return f.Mode&(mask*0o111) == mask*0o111 && f.Flags&dfs.FlagAccessACL == 0
 }
 
 // lost returns the permission bits of f by which a user may have rights that a later version does not give.
-func (f version) lost(later version) (uint32, error) {
+func (f Version) lost(later Version) (uint32, error) {
 	if f.UID != later.UID || f.GID != later.GID || (f.Flags^later.Flags)&dfs.FlagAccessACL != 0 {
 		return f.Mode & 0o777, nil
 	}
 	if f.Flags&dfs.FlagAccessACL != 0 {
-		a, errA := f.rows.aclBytes(f.inode, dfs.XattrAccessACL)
-		b, errB := later.rows.aclBytes(later.inode, dfs.XattrAccessACL)
+		a, errA := f.Rows.ACLBytes(f.Inode, dfs.XattrAccessACL)
+		b, errB := later.Rows.ACLBytes(later.Inode, dfs.XattrAccessACL)
 		if !bytes.Equal(a, b) || a == nil { // the sweep may have freed either
 			return f.Mode & 0o777, cmp.Or(errA, errB)
 		}
@@ -41,30 +43,30 @@ func (f version) lost(later version) (uint32, error) {
 }
 
 // closes reports whether a later version keeps a user from entering or listing f.
-func (f version) closes(later version) (bool, error) {
+func (f Version) closes(later Version) (bool, error) {
 	lost, err := f.lost(later)
-	return lost&0o555 != 0 && !later.open(mayRead|mayExec), err
+	return lost&0o555 != 0 && !later.open(MayRead|MayExec), err
 }
 
-// latest returns a folder of today, or the last that snapshots have of a freed one. Its inode is nil if there is neither.
-func (v View) latest(folder dfs.Ino) (version, error) {
-	in, err := v.inode(folder)
+// Latest returns a folder of today, or the last that snapshots have of a freed one. Its inode is nil if there is neither.
+func (v View) Latest(folder dfs.Ino) (Version, error) {
+	in, err := v.InodeRow(folder)
 	if in != nil || err != nil {
-		return version{in, v}, err
+		return Version{in, v}, err
 	}
-	k := key1(kindInode, uint64(folder))
-	old, _, err := v.r.Last(oldKey(k, 0), oldKey(k, math.MaxUint64))
-	if _, last, ok := cutOldKey(old); ok {
+	k := row.Key1(row.KindInode, uint64(folder))
+	old, _, err := v.Rows.Last(row.OldKey(k, 0), row.OldKey(k, math.MaxUint64))
+	if _, last, ok := row.CutOldKey(old); ok {
 		v = v.asOf(last)
-		in, err = v.inode(folder)
+		in, err = v.InodeRow(folder)
 	}
-	return version{in, v}, err
+	return Version{in, v}, err
 }
 
-// ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
-func (f version) ancestors(top dfs.Ino, read func(dfs.Ino) (version, error)) (list []version, err error) {
-	for f.Ino != top && f.Ino != dfs.RootIno && !slices.ContainsFunc(list, func(a version) bool { return a.Ino == f.parent }) {
-		if f, err = read(f.parent); err != nil || f.inode == nil {
+// Ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
+func (f Version) Ancestors(top dfs.Ino, read func(dfs.Ino) (Version, error)) (list []Version, err error) {
+	for f.Ino != top && f.Ino != dfs.RootIno && !slices.ContainsFunc(list, func(a Version) bool { return a.Ino == f.Parent }) {
+		if f, err = read(f.Parent); err != nil || f.Inode == nil {
 			break
 		}
 		list = append(list, f)
@@ -75,24 +77,24 @@ func (f version) ancestors(top dfs.Ino, read func(dfs.Ino) (version, error)) (li
 
 // gates is what a user must pass to enter a folder of a snapshot, beside its old permissions.
 type gates struct {
-	then   version
-	later  []version    // its last version, and its heirs
-	aside  []version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
-	common [][2]version // the rest above it, then and now. The nearest comes first
+	then   Version
+	later  []Version    // its last version, and its heirs
+	aside  []Version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
+	common [][2]Version // the rest above it, then and now. The nearest comes first
 }
 
 // gatesOf finds the gates of a folder in a view that behind has returned.
-func (v View) gatesOf(folder *inode) (g gates, err error) {
+func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
 	today, top := *v.today, v.root()
 	v.today, v.within = nil, 0
-	g.then = version{folder, v}
-	last, err := today.latest(folder.Ino)
-	if last.inode == nil {
+	g.then = Version{folder, v}
+	last, err := today.Latest(folder.Ino)
+	if last.Inode == nil {
 		last = g.then
 	}
-	g.later = []version{last}
-	then, thenErr := g.then.ancestors(top, v.framed)
-	now, nowErr := last.ancestors(top, today.latest)
+	g.later = []Version{last}
+	then, thenErr := g.then.Ancestors(top, v.Framed)
+	now, nowErr := last.Ancestors(top, today.Latest)
 	n := 0
 	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
 		n++
@@ -102,9 +104,9 @@ func (v View) gatesOf(folder *inode) (g gates, err error) {
 		g.aside = append(g.aside, then[n])
 	}
 	for n--; n >= 0; n-- {
-		g.common = append(g.common, [2]version{then[n], now[n]})
+		g.common = append(g.common, [2]Version{then[n], now[n]})
 	}
-	if last.Nlink == 0 || last.rows.snapshot != 0 {
+	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
 		err = cmp.Or(err, g.addHeirs(today, top, then))
 	}
 	return g, cmp.Or(err, thenErr, nowErr)
@@ -112,19 +114,19 @@ func (v View) gatesOf(folder *inode) (g gates, err error) {
 
 // pass checks the old permissions and the gates.
 func (g *gates) pass(cred *dfs.Cred, mask uint32) error {
-	err := g.then.may(cred, mask)
+	err := g.then.May(cred, mask)
 	for _, f := range g.later {
-		err = cmp.Or(err, f.may(cred, mask))
+		err = cmp.Or(err, f.May(cred, mask))
 	}
 	for _, f := range g.aside {
-		err = cmp.Or(err, f.may(cred, mayExec))
+		err = cmp.Or(err, f.May(cred, MayExec))
 	}
 	if err != nil {
 		return err
 	}
 	for _, f := range g.common {
-		if err := f[0].may(cred, mayExec); err != nil {
-			if isVerdict(f[1].may(cred, mayExec)) {
+		if err := f[0].May(cred, MayExec); err != nil {
+			if IsVerdict(f[1].May(cred, MayExec)) {
 				return nil // it is closed today too, so the user has a mount of a folder below it
 			}
 			return err
@@ -135,11 +137,11 @@ func (g *gates) pass(cred *dfs.Cred, mask uint32) error {
 
 // barPath reports whether the folders above may stop a user whom their permissions of today let through.
 func (g *gates) barPath() (bool, error) {
-	if slices.ContainsFunc(g.aside, func(f version) bool { return !f.open(mayExec) }) {
+	if slices.ContainsFunc(g.aside, func(f Version) bool { return !f.open(MayExec) }) {
 		return true, nil
 	}
 	for _, f := range g.common {
-		if f[0].open(mayExec) {
+		if f[0].open(MayExec) {
 			continue
 		}
 		if gained, err := f[1].lost(f[0]); err != nil || gained&0o111 != 0 {
@@ -151,7 +153,7 @@ func (g *gates) barPath() (bool, error) {
 
 // withhold takes bits from the mode of an inode of a snapshot, for callers that check permissions by the mode alone. So
 // chmod closes the old versions of a folder too, and an old program with a known fault does not run as root.
-func (v View) withhold(in *inode, a *dfs.Attr) error {
+func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
 	if a.KillSuid(); in.IsDir() {
 		g, err := v.gatesOf(in)
 		if err != nil {
@@ -176,10 +178,4 @@ func (v View) withhold(in *inode, a *dfs.Attr) error {
 	}
 	a.Flags |= (in.Mode &^ a.Mode) << dfs.WithheldShift
 	return nil
-}
-
-// Shows reports whether a user may see an entry of the trash. No row says who could reach it before its removal, so only
-// root, its owner and the user that removed it may.
-func (t *Trashed) Shows(cred *dfs.Cred, owner uint32) bool {
-	return root(cred) || cred.UID == owner || cred.UID == t.UID
 }

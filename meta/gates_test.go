@@ -1,10 +1,12 @@
-package meta
+package meta_test
 
 import (
 	"slices"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 func TestWhoEntersAnOldFolder(t *testing.T) {
@@ -67,7 +69,7 @@ func TestWhoEntersAnOldFolder(t *testing.T) {
 			if left := reap(); (len(left) > 0) != c.stays {
 				t.Errorf("orphans that stay: %v", left)
 			}
-			old := dfs.Ino(project).In(slotOf(number))
+			old := dfs.Ino(project).In(row.SlotOf(number))
 			for uid, want := range map[uint32][2]bool{alice: {true, true}, bob: {c.enters, c.lists}} {
 				_, enter := b.view().Lookup(dfs.Cred{UID: uid, GID: uid}, old, ".")
 				_, list := b.view().ReadDir(dfs.Cred{UID: uid, GID: uid}, old, 0, 1, false)

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Grows reports whether the leader has to find room in quotas for a command. Mounts do that for commits, and for what they
@@ -22,13 +23,13 @@ func Grows(op Op) bool {
 
 // Growth returns what commands would add to quotas, if the state carried them out now.
 func (v View) Growth(commands []Command) (map[QuotaID]dfs.Use, error) {
-	g := growth{}
+	g := Growth{}
 	for i := range commands {
 		from, to, err := v.charges(&commands[i])
 		if err == nil {
-			err = g.move(v, from, to)
+			err = g.Move(v, from, to)
 		}
-		if err != nil && !isVerdict(err) { // else the state refuses the command
+		if err != nil && !IsVerdict(err) { // else the state refuses the command
 			return nil, err
 		}
 	}
@@ -40,12 +41,12 @@ func (v View) Growth(commands []Command) (map[QuotaID]dfs.Use, error) {
 }
 
 // charges returns what the inode of a command counts for, before and after.
-func (v View) charges(c *Command) (from, to charge, err error) {
+func (v View) charges(c *Command) (from, to row.Charge, err error) {
 	cred := c.Cred
 	if t, err := v.tally(c.Session); err != nil {
 		return from, to, err
 	} else if t != nil {
-		cred = t.restrict.Squash(cred)
+		cred = t.Restrict.Squash(cred)
 	}
 	switch op := c.Op.(type) {
 	case *Create:
@@ -58,19 +59,19 @@ func (v View) charges(c *Command) (from, to charge, err error) {
 		if !op.Parent.InTrash() {
 			break
 		}
-		t, err := v.trashedAs(op.Parent.Real(), op.Name)
+		t, err := v.TrashedAs(op.Parent.Real(), op.Name)
 		if err == nil {
 			return v.chargesOfUntrash(t.Ino, op.NewParent)
 		}
 		return from, to, err
 	case *SetAttr:
-		in, err := v.stale(op.Ino)
+		in, err := v.ExistingInode(op.Ino)
 		if err != nil {
 			return from, to, err
 		}
-		from = in.charge()
+		from = in.Charge()
 		op.setOwner(in, &cred)
-		to = in.charge()
+		to = in.Charge()
 	case *CopyRange:
 		return v.chargesOfCopy(op)
 	case *Publish:
@@ -78,7 +79,7 @@ func (v View) charges(c *Command) (from, to charge, err error) {
 	case *Draft:
 		if !op.Joins {
 			to, err = v.chargeOfCreate(&Create{Parent: op.Folder}, &cred)
-			to.use.Bytes = int64(op.Size)
+			to.Use.Bytes = int64(op.Size)
 		}
 	case *Fill:
 		to, err = v.chargeOfDraft(op.Ino, bytesOf(op.Extents))
@@ -88,64 +89,64 @@ func (v View) charges(c *Command) (from, to charge, err error) {
 	return from, to, err
 }
 
-func (v View) chargeOfCreate(op *Create, cred *dfs.Cred) (charge, error) {
-	parent, err := v.stale(op.Parent)
+func (v View) chargeOfCreate(op *Create, cred *dfs.Cred) (row.Charge, error) {
+	parent, err := v.ExistingInode(op.Parent)
 	if err != nil {
-		return charge{}, err
+		return row.Charge{}, err
 	}
-	if b, err := v.bucket(op.Parent, op.Name); err != nil || b.find(op.Name) >= 0 {
-		return charge{}, err
+	if b, err := v.Bucket(op.Parent, op.Name); err != nil || b.Find(op.Name) >= 0 {
+		return row.Charge{}, err
 	}
-	in := &inode{Attr: dfs.Attr{UID: cred.UID, GID: cred.GID, Area: parent.Area}}
+	in := &row.Inode{Attr: dfs.Attr{UID: cred.UID, GID: cred.GID, Area: parent.Area}}
 	inheritGroup(in, parent, cred)
-	return in.charge(), nil
+	return in.Charge(), nil
 }
 
-func (v View) chargesOfRecover(op *Recover) (from, to charge, err error) {
+func (v View) chargesOfRecover(op *Recover) (from, to row.Charge, err error) {
 	_, old, err := op.source(v)
 	if err != nil {
 		return from, to, err
 	}
-	place, err := v.stale(max(op.Folder, op.Into))
+	place, err := v.ExistingInode(max(op.Folder, op.Into))
 	if err != nil {
 		return from, to, err
 	}
 	if old.Area = place.Area; op.Into != 0 {
-		from = place.charge()
+		from = place.Charge()
 	}
-	return from, old.charge(), nil
+	return from, old.Charge(), nil
 }
 
 // chargesOfUntrash is for an inode that comes back into a folder.
-func (v View) chargesOfUntrash(ino, folder dfs.Ino) (from, to charge, err error) {
-	in, err := v.stale(ino)
+func (v View) chargesOfUntrash(ino, folder dfs.Ino) (from, to row.Charge, err error) {
+	in, err := v.ExistingInode(ino)
 	if err != nil {
 		return from, to, err
 	}
-	parent, err := v.stale(folder)
+	parent, err := v.ExistingInode(folder)
 	if err != nil {
 		return from, to, err
 	}
-	from = in.charge()
-	if in.trashed = 0; in.Area != in.Ino {
+	from = in.Charge()
+	if in.Trashed = 0; in.Area != in.Ino {
 		in.Area = parent.Area
 	}
-	return from, in.charge(), nil
+	return from, in.Charge(), nil
 }
 
-func (v View) chargesOfCopy(op *CopyRange) (from, to charge, err error) {
-	c, err := op.plan(v, v.stale)
+func (v View) chargesOfCopy(op *CopyRange) (from, to row.Charge, err error) {
+	c, err := op.plan(v, v.ExistingInode)
 	if err != nil {
 		return from, to, err
 	}
 	replaced, err := v.clipped(c.to, op.ToOff, op.ToOff+c.bytes)
-	from = c.to.charge()
-	c.to.held, c.to.expired = true, false // a removed file counts again when it grows
+	from = c.to.Charge()
+	c.to.Held, c.to.Expired = true, false // a removed file counts again when it grows
 	for _, e := range c.extents {
 		c.to.Alloc += uint64(e.Len)
 	}
 	for _, e := range replaced {
 		c.to.Alloc -= uint64(e.Len)
 	}
-	return from, c.to.charge(), err
+	return from, c.to.Charge(), err
 }

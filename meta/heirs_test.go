@@ -1,10 +1,12 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 func TestRestoredFolderClosesItsOldVersions(t *testing.T) {
@@ -40,7 +42,7 @@ func TestRestoredFolderClosesItsOldVersions(t *testing.T) {
 			}
 			for i := range 3 { // each restore is of the heir before
 				number := b.own(&PutSnapshot{Name: fmt.Sprint("s", i)}).Token
-				olds[number] = folder.In(slotOf(number))
+				olds[number] = folder.In(row.SlotOf(number))
 				if b.do(remove); stays() {
 					t.Fatal("an open folder is not freed")
 				}

@@ -5,37 +5,39 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file shows snapshots and the trash as hidden folders: see dfs.Slot.
 
-func isVerdict(err error) bool {
+// IsVerdict reports whether an error is an answer for the caller, and no failure of the store.
+func IsVerdict(err error) bool {
 	var verdict dfs.Errno
 	return errors.As(err, &verdict)
 }
 
-// behind reads the inode that a number shows, and returns the view that has its rows. It fails with ESTALE.
-func (v View) behind(ino dfs.Ino) (View, *inode, error) {
+// Behind reads the inode that a number shows, and returns the view that has its rows. It fails with ESTALE.
+func (v View) Behind(ino dfs.Ino) (View, *row.Inode, error) {
 	if v.within.IsHidden() && ino.IsHidden() && (ino.Slot() != v.within.Slot() || isLink(ino)) {
 		return v, nil, dfs.EACCES
 	}
 	if ino.InSnapshot() {
 		s, err := v.showing(ino)
-		if err != nil || s.Number == 0 || s.removed {
+		if err != nil || s.Number == 0 || s.Removed {
 			return v, nil, orVerdict(err, dfs.ESTALE)
 		}
 		if isLink(ino) {
 			if ino&linkAlias != 0 {
-				s.Name = s.alias()
+				s.Name = s.Alias()
 			}
-			return v.of(&s), s.symlink(), nil
+			return v.Of(&s), snapshotSymlink(&s), nil
 		}
 		today := v
 		today.within = 0
-		v = v.of(&s)
+		v = v.Of(&s)
 		v.today = &today
 	}
-	in, err := v.stale(ino.Real())
+	in, err := v.ExistingInode(ino.Real())
 	if err == nil && ino.IsHidden() && ino.Slot() == dfs.SlotSnapshots && !in.IsDir() {
 		err = dfs.ESTALE
 	}
@@ -51,10 +53,10 @@ const (
 
 func isLink(ino dfs.Ino) bool { return ino.Real() == 0 || ino&linkBit != 0 }
 
-// link returns the number of the symlink to a snapshot of a list.
-func (s *Snapshot) link() dfs.Ino {
+// snapshotLink returns the number of the symlink to a snapshot of a list.
+func snapshotLink(s *Snapshot) dfs.Ino {
 	switch {
-	case s.Name == s.alias():
+	case s.Name == s.Alias():
 		return (linkBit | linkAlias | s.Area).In(s.Slot())
 	case s.Area != 0:
 		return (linkBit | s.Area).In(s.Slot())
@@ -62,9 +64,9 @@ func (s *Snapshot) link() dfs.Ino {
 	return dfs.Ino(0).In(s.Slot())
 }
 
-// showing is inSlot for the snapshot of an inode's number. Areas share slots, so the area of the inode decides.
+// showing is InSlot for the snapshot of an inode's number. Areas share slots, so the area of the inode decides.
 func (v View) showing(ino dfs.Ino) (Snapshot, error) {
-	s, err := v.inSlot(ino.Slot())
+	s, err := v.InSlot(ino.Slot())
 	if err != nil || s.Number != 0 || ino.Slot() < bandFirst {
 		return s, err
 	}
@@ -73,7 +75,7 @@ func (v View) showing(ino dfs.Ino) (Snapshot, error) {
 		if err != nil {
 			return s, err
 		}
-		return v.aboveInSlot(area, ino.Slot())
+		return v.AboveInSlot(area, ino.Slot())
 	}
 	area := ino & (linkAlias - 1)
 	below, belowErr := v.Inside(v.within, &dfs.Attr{Area: area})
@@ -84,27 +86,27 @@ func (v View) showing(ino dfs.Ino) (Snapshot, error) {
 	return v.ownInSlot(area, ino.Slot())
 }
 
-// symlink is what a time is in a folder .snapshots. As a folder it would have two names, which Linux does not allow.
-func (s *Snapshot) symlink() *inode {
-	return &inode{target: s.Name, Attr: dfs.Attr{
+// snapshotSymlink is what a time is in a folder .snapshots. As a folder it would have two names, which Linux does not allow.
+func snapshotSymlink(s *Snapshot) *row.Inode {
+	return &row.Inode{Target: s.Name, Attr: dfs.Attr{
 		Mode: dfs.TypeLink | 0o777, Nlink: 1, Size: uint64(len(s.Name)), Atime: s.Time, Mtime: s.Time, Ctime: s.Time, Btime: s.Time,
 	}}
 }
 
 // shown returns the attributes of an inode of this view under the number ino.
-func (v View) shown(ino dfs.Ino, in *inode) (a dfs.Attr, err error) {
+func (v View) shown(ino dfs.Ino, in *row.Inode) (a dfs.Attr, err error) {
 	a = in.Attr
 	switch a.Ino = ino; {
 	case !ino.IsHidden():
 	case ino.InSnapshot():
-		a.Change = v.snapshot
+		a.Change = v.SnapshotNumber
 		err = v.withhold(in, &a)
 	case in.IsDir():
 		a.Nlink, a.Size = 1, 0 // find(1) takes 1 for an unknown number of subfolders
 		if !ino.InTrash() {
 			a.Mode &^= 0o222
 		}
-	case in.trashed != 0:
+	case in.Trashed != 0:
 		a.Nlink = 1
 	default:
 		a.Nlink = 0 // it has left the trash, and a program has it open
@@ -135,7 +137,7 @@ func (v View) HiddenFolder(cred dfs.Cred, folder dfs.Ino, name string) (dfs.Attr
 
 // lookupHidden is Lookup in a hidden folder.
 func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
-	rows, dir, err := v.behind(parent)
+	rows, dir, err := v.Behind(parent)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -150,7 +152,7 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		return dfs.Attr{}, err
 	}
 	if parent.InTrash() {
-		t, err := v.trashedAs(dir.Ino, name)
+		t, err := v.TrashedAs(dir.Ino, name)
 		if err != nil {
 			return dfs.Attr{}, err
 		}
@@ -173,19 +175,19 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		return dfs.Attr{}, dfs.ENOENT // the folder is younger
 	}
 	if err == nil && s.Name != name {
-		return v.GetAttr(s.link())
+		return v.GetAttr(snapshotLink(&s))
 	}
 	return a, err
 }
 
 // listHidden is ReadDir in a hidden folder, with attributes.
 func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) (Listing, error) {
-	rows, dir, err := v.behind(ino)
+	rows, dir, err := v.Behind(ino)
 	if err == nil && !dir.IsDir() {
 		err = dfs.ENOTDIR
 	}
 	if err == nil {
-		err = rows.may(dir, cred, mayRead)
+		err = rows.May(dir, cred, MayRead)
 	}
 	if err != nil {
 		return Listing{}, err
@@ -213,7 +215,7 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 		}
 		if e.Attr, err = v.GetAttr(e.Ino); err == nil {
 			l.Entries = append(l.Entries, e)
-		} else if errors.Is(err, dfs.EACCES) || isVerdict(err) && !ino.InSnapshot() { // the snapshot is older than the folder, or than its area
+		} else if errors.Is(err, dfs.EACCES) || IsVerdict(err) && !ino.InSnapshot() { // the snapshot is older than the folder, or than its area
 			err = nil
 		}
 	}
@@ -221,10 +223,10 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 }
 
 // snapshotEntries lists the entries that a folder .snapshots may have.
-func (v View) snapshotEntries(folder *inode, cookie uint64) (all []dfs.Entry, err error) {
+func (v View) snapshotEntries(folder *row.Inode, cookie uint64) (all []dfs.Entry, err error) {
 	list, err := v.SnapshotsOf(folder.Area)
 	for _, s := range list {
-		if place := s.Number << slotBits; place > cookie {
+		if place := s.Number << row.SlotBits; place > cookie {
 			all = append(all, dfs.Entry{Name: s.Name, Ino: folder.Ino.In(s.Slot()), Type: dfs.TypeDir, Cookie: place})
 		}
 	}
@@ -234,7 +236,7 @@ func (v View) snapshotEntries(folder *inode, cookie uint64) (all []dfs.Entry, er
 // SnapshotWith finds a snapshot by its name or a time, among those that may have a path below a folder. It returns the first
 // folder on that path that the snapshot has, and the rest of the path. So it also finds the snapshots of a removed folder.
 func (v View) SnapshotWith(folder dfs.Ino, name, below string) (top dfs.Attr, rest string, err error) {
-	if _, err := v.stale(folder); err != nil {
+	if _, err := v.ExistingInode(folder); err != nil {
 		return top, "", err
 	}
 	all := v.Within(0)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file counts the bytes of old extents by area, from level 9 on. An old extent counts for the area that had its file
@@ -15,7 +16,7 @@ import (
 // countOld adds bytes to the history of an area.
 func (tx *tx) countOld(area dfs.Ino, n int64) {
 	if area == 0 {
-		tx.counts.old += n
+		tx.counts.Old += n
 		return
 	}
 	if tx.history == nil {
@@ -31,13 +32,13 @@ func (tx *tx) flushHistory() error {
 	}
 	for _, area := range slices.Sorted(maps.Keys(tx.history)) {
 		n, err := tx.v.HistoryBytes(area)
-		k := key1(kindHistoryBytes, uint64(area))
+		k := row.Key1(row.KindHistoryBytes, uint64(area))
 		switch n += uint64(tx.history[area]); {
 		case err != nil || tx.history[area] == 0:
 		case n == 0:
 			err = tx.t.Delete(k)
 		default:
-			err = tx.t.Set(k, encodeNumber(nil, n))
+			err = tx.t.Set(k, row.EncodeNumber(nil, n))
 		}
 		if err != nil {
 			return err
@@ -50,15 +51,15 @@ func (tx *tx) flushHistory() error {
 // Below level 9 it is 0.
 func (v View) HistoryBytes(area dfs.Ino) (uint64, error) {
 	if area == 0 {
-		c, err := v.counters()
-		err = cmp.Or(err, v.tallies(func(_ dfs.SessionID, t *tally) { c.old += t.old }))
-		return uint64(c.old), err
+		c, err := v.CountersRow()
+		err = cmp.Or(err, v.tallies(func(_ dfs.SessionID, t *row.Tally) { c.Old += t.Old }))
+		return uint64(c.Old), err
 	}
-	b, err := v.r.Get(key1(kindHistoryBytes, uint64(area)))
+	b, err := v.Rows.Get(row.Key1(row.KindHistoryBytes, uint64(area)))
 	if err != nil || b == nil {
 		return 0, err
 	}
-	return decodeNumber("history", b)
+	return row.DecodeNumber("history", b)
 }
 
 // Histories is HistoryBytes for all areas that have some.
@@ -69,8 +70,8 @@ func (v View) Histories() (map[dfs.Ino]uint64, error) {
 	} else if n != 0 {
 		all[0] = n
 	}
-	return all, v.r.Scan(key0(kindHistoryBytes), key0(kindHistoryBytes+1), func(k, b []byte) (_ bool, err error) {
-		all[dfs.Ino(number(k, 0))], err = decodeNumber("history", b)
+	return all, v.Rows.Scan(row.Key0(row.KindHistoryBytes), row.Key0(row.KindHistoryBytes+1), func(k, b []byte) (_ bool, err error) {
+		all[dfs.Ino(row.Number(k, 0))], err = row.DecodeNumber("history", b)
 		return true, err
 	})
 }
@@ -81,73 +82,57 @@ func (v View) HistoryCounted() (bool, error) {
 	if err != nil || level < areaLevel {
 		return false, err
 	}
-	b, err := v.r.Get(areaKey(tableRecount, 0))
+	b, err := v.Rows.Get(row.AreaKey(row.TableRecount, 0))
 	return b == nil, err
 }
 
 // beginRecount has Sweep count the old extents of lower levels, if there are any.
 func (tx *tx) beginRecount() error {
-	k, _, err := tx.t.Last(oldBound(key0(kindExtent)), oldBound(key0(kindExtent+1)))
+	k, _, err := tx.t.Last(OldBound(row.Key0(row.KindExtent)), OldBound(row.Key0(row.KindExtent+1)))
 	if err != nil || k == nil {
 		return err
 	}
-	return tx.t.Set(areaKey(tableRecount, 0), (&purging{from: key0(kindExtent)}).encode(nil))
+	return tx.t.Set(row.AreaKey(row.TableRecount, 0), (&row.Purging{From: row.Key0(row.KindExtent)}).Encode(nil))
 }
 
 // recount gives some old extents of lower levels their areas, and reports whether there was such work. No removed
 // snapshot may be unswept, because the rows change their index.
 func (tx *tx) recount() (did bool, err error) {
-	row := areaKey(tableRecount, 0)
-	b, err := tx.t.Get(row)
+	stored := row.AreaKey(row.TableRecount, 0)
+	b, err := tx.t.Get(stored)
 	if err != nil || b == nil {
 		return false, err
 	}
-	p, err := decodePurging(b)
+	p, err := row.DecodePurging(b)
 	if err != nil {
 		return false, err
 	}
 	type uncounted struct {
-		keyed
+		row.Keyed
 		last uint64
 	}
 	var found []uncounted
-	from, seen := p.from, 0
-	p.from = nil
-	err = eachOld(tx.t, from, key0(kindExtent+1), func(k []byte, _, last uint64, row []byte) (bool, error) {
+	from, seen := p.From, 0
+	p.From = nil
+	err = EachOld(tx.t, from, row.Key0(row.KindExtent+1), func(k []byte, _, last uint64, stored []byte) (bool, error) {
 		if seen++; seen > sweepMax && !bytes.Equal(k, from) {
-			p.from = bytes.Clone(k)
+			p.From = bytes.Clone(k)
 			return false, nil
 		}
-		if row[0] != areaVersion {
-			found = append(found, uncounted{keyed{bytes.Clone(k), bytes.Clone(row)}, last})
+		if stored[0] != row.AreaVersion {
+			found = append(found, uncounted{row.Keyed{K: bytes.Clone(k), Row: bytes.Clone(stored)}, last})
 		}
 		return true, nil
 	})
 	for _, old := range found {
-		area, _, areaErr := tx.v.areaOf(dfs.Ino(number(old.k, 0)))
-		born, plain := cutBorn(old.row)
-		if err = cmp.Or(err, areaErr, tx.dropOld(old.k, old.last)); err == nil && tx.memo.upTo(old.last) > born {
-			err = tx.putOld(old.k, tx.memo.upTo(old.last), withArea(area, born, plain))
+		area, _, areaErr := tx.v.areaOf(dfs.Ino(row.Number(old.K, 0)))
+		born, plain := row.CutBorn(old.Row)
+		if err = cmp.Or(err, areaErr, tx.dropOld(old.K, old.last)); err == nil && tx.memo.upTo(old.last) > born {
+			err = tx.putOld(old.K, tx.memo.upTo(old.last), withArea(area, born, plain))
 		}
 	}
-	if p.from == nil {
-		return true, cmp.Or(err, tx.t.Delete(row))
+	if p.From == nil {
+		return true, cmp.Or(err, tx.t.Delete(stored))
 	}
-	return true, cmp.Or(err, tx.t.Set(row, p.encode(nil)))
-}
-
-// judgeHistories compares the counts with the sums of the old extents.
-func (c *checker) judgeHistories(sums map[dfs.Ino]uint64) {
-	c.each(kindHistoryBytes, 1, func(k, _ []byte) error {
-		sums[dfs.Ino(number(k, 0))] += 0
-		return nil
-	})
-	sums[0] += 0
-	for _, area := range slices.Sorted(maps.Keys(sums)) {
-		if n, err := c.v.HistoryBytes(area); err == nil && n != sums[area] {
-			c.other("area %d has %d bytes of old extents, and counts %d", area, sums[area], n)
-		} else if err != nil && area != 0 { // the check of the counters reports the rest
-			c.other("the history of area %d: %v", area, err)
-		}
-	}
+	return true, cmp.Or(err, tx.t.Set(stored, p.Encode(nil)))
 }

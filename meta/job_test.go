@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"reflect"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 func (b *bench) jobs(t *testing.T) []Job {
@@ -32,10 +34,10 @@ func TestJobChangesOnlyFromItsLastRevision(t *testing.T) {
 			t.Fatalf("%+v was refused, and is there", j)
 		}
 	}
-	j := Job{ID: 1, Revision: 1, Kind: JobConvert, State: JobRuns, Ino: 1, Path: "/", Places: []Place{{1, 0}}}
+	j := Job{ID: 1, Revision: 1, Kind: JobConvert, State: JobRuns, Ino: 1, Path: "/", Places: []Place{{Ino: 1, Cookie: 0}}}
 	put(j, dfs.OK)
 	put(j, dfs.EAGAIN)
-	j.Revision, j.Places, j.Bytes = 2, []Place{{1, 77}, {9, 3}}, 5
+	j.Revision, j.Places, j.Bytes = 2, []Place{{Ino: 1, Cookie: 77}, {Ino: 9, Cookie: 3}}, 5
 	put(j, dfs.OK)
 	if got := b.jobs(t); len(got) != 1 || !reflect.DeepEqual(got[0], j) {
 		t.Fatalf("%+v, want %+v", got, j)
@@ -49,7 +51,7 @@ func TestJobChangesOnlyFromItsLastRevision(t *testing.T) {
 	put(j, dfs.EINVAL) // it has ended
 	for _, bad := range []Job{
 		{Revision: 1, State: JobRuns}, {ID: 9, State: JobRuns}, {ID: 9, Revision: 1}, {ID: 9, Revision: 1, State: JobCancelled + 1},
-		{ID: 9, Revision: 1, State: JobRuns, Places: make([]Place, PlacesMax+1)}, {ID: 9, Revision: 1, State: JobRuns, Error: strings.Repeat("e", errorMax+1)},
+		{ID: 9, Revision: 1, State: JobRuns, Places: make([]Place, PlacesMax+1)}, {ID: 9, Revision: 1, State: JobRuns, Error: strings.Repeat("e", row.ErrorMax+1)},
 	} {
 		put(bad, dfs.EINVAL)
 	}
@@ -78,7 +80,7 @@ func TestJobsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if list := b.jobs(t); len(list) > jobsKept+2 || list[len(list)-1].ID != JobsMax {
+	if list := b.jobs(t); len(list) > row.JobsKept+2 || list[len(list)-1].ID != JobsMax {
 		t.Errorf("%d jobs are kept that have ended, the last is %d", len(list), list[len(list)-1].ID)
 	}
 	b.check()

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"bytes"
@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 var keepingSeeds = flag.Uint64("keeping.seeds", 3, "random histories with snapshots, trash and quotas")
@@ -237,7 +240,7 @@ func (h *history) leader() {
 	case 11:
 		h.grows(&Recover{From: h.ino().In(h.slot(h.snapshot())), Folder: dir, Name: h.name()})
 	case 12:
-		id := QuotaID{QuotaKind(1 + h.rng.IntN(3)), h.rng.Uint64N(3)}
+		id := QuotaID{Kind: QuotaKind(1 + h.rng.IntN(3)), Number: h.rng.Uint64N(3)}
 		if id.Kind == FolderQuota {
 			if id.Number = uint64(dir); h.masters(&PutArea{Ino: dir}).Errno == dfs.OK {
 				for !areaStep(h.bench, dir, 100) {
@@ -253,8 +256,8 @@ func (h *history) leader() {
 		}
 		h.masters(op)
 	case 13:
-		ids, err := v.Uncounted()
-		count, countErr := v.Count(ids, func(dfs.Ino) bool { return false }, func() error { return nil })
+		ids, err := query.Uncounted(v)
+		count, countErr := query.CountUse(v, ids, func(dfs.Ino) bool { return false }, func() error { return nil })
 		if h.program(); err != nil || countErr != nil {
 			h.t.Fatal(err, countErr)
 		}
@@ -284,7 +287,7 @@ func (b *bench) sweep() {
 
 // rows counts the rows of some kinds.
 func (b *bench) rows(kinds ...byte) (n int) {
-	b.table.rows.Ascend(func(r row) bool {
+	b.table.rows.Ascend(func(r keyValue) bool {
 		if slices.Contains(kinds, r.k[0]) {
 			n++
 		}
@@ -320,7 +323,7 @@ func TestSnapshotsStayAsTheTreeWas(t *testing.T) {
 				h.compare()
 			}
 			h.sweep()
-			if n := h.rows(kindOld, kindOldIndex, kindSnapshot, kindAreaIndex, kindHistoryBytes) + h.areaRowsLeft(); n > 0 {
+			if n := h.rows(row.KindOld, row.KindOldIndex, row.KindSnapshot, row.KindAreaIndex, row.KindHistoryBytes) + h.areaRowsLeft(); n > 0 {
 				t.Errorf("%d rows are left without a snapshot", n)
 			}
 		})
@@ -352,18 +355,18 @@ func TestUnusedFeaturesCostNoRowAndNoRead(t *testing.T) {
 		h.program()
 		h.own(&Reap{Inodes: []dfs.Ino{h.ino()}})
 	}
-	h.table.rows.Ascend(func(r row) bool {
+	h.table.rows.Ascend(func(r keyValue) bool {
 		s.read[r.k[0]] = true
-		if keptKind(r.k[0]) && r.v[0] != rowVersion {
+		if row.KeptKind(r.k[0]) && r.v[0] != row.Version {
 			t.Errorf("row %x has version %d", r.k, r.v[0])
 		}
-		if in, err := decodeInode(0, r.v); r.k[0] == kindInode && (err != nil || in.lastIn != 0 || in.trashed != 0) {
+		if in, err := row.DecodeInode(0, r.v); r.k[0] == row.KindInode && (err != nil || in.LastIn != 0 || in.Trashed != 0) {
 			t.Errorf("inode %x has new parts: %+v, %v", r.k, in, err)
 		}
 		return true
 	})
 	for kind := range s.read {
-		if kind > kindJob {
+		if kind > row.KindJob {
 			t.Errorf("commands use rows of kind %c", kind)
 		}
 	}
@@ -373,7 +376,7 @@ func TestNamedSnapshotsLeaveRoomForTheSchedule(t *testing.T) {
 	b := newBench(t)
 	for n := range uint64(SnapshotsMax) { // by commands this would read all earlier rows for each
 		s := Snapshot{Number: n + 1, Name: fmt.Sprint(n), By: "root"}
-		if err := b.table.Set(key1(kindSnapshot, uint64(s.Slot())), s.encode(nil)); err != nil {
+		if err := b.table.Set(row.Key1(row.KindSnapshot, uint64(s.Slot())), s.Encode(nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -406,7 +409,7 @@ func TestSnapshotWritesTwoRows(t *testing.T) {
 			t.Errorf("the snapshot has %d of %d files: %v", len(list.Entries), files, err)
 		}
 		b.own(&RemoveSnapshot{Number: first.Token})
-		if b.sweep(); b.rows(kindOld, kindOldIndex) > 0 {
+		if b.sweep(); b.rows(row.KindOld, row.KindOldIndex) > 0 {
 			t.Error("old rows are left")
 		}
 	}
@@ -423,14 +426,14 @@ func TestFileWithoutANameLeavesNoOldRow(t *testing.T) {
 		h.own(&PutSnapshot{Name: fmt.Sprint(round)})
 	}
 	h.own(&Reap{Inodes: []dfs.Ino{16, 17}})
-	if h.check(); h.rows(kindOld) > 0 {
-		t.Errorf("%d old rows", h.rows(kindOld))
+	if h.check(); h.rows(row.KindOld) > 0 {
+		t.Errorf("%d old rows", h.rows(row.KindOld))
 	}
 }
 
 // large gives a file more extents than one command changes.
 func (h *history) large(ino dfs.Ino) {
-	for i := range uint64(cutMax + 100) {
+	for i := range uint64(CutMax + 100) {
 		h.commit(FileCommit{Ino: ino}, 2*i, []int{1 + int(i)})
 	}
 }
@@ -445,7 +448,7 @@ func TestLargeFileIsTruncatedRecoveredAndPurged(t *testing.T) {
 	h.do(&Unlink{Parent: dfs.RootIno, Name: "a"})
 	for h.own(&Reap{Inodes: append(ghosts, 16)}).More {
 	}
-	old := dfs.Ino(16).In(slotOf(s))
+	old := dfs.Ino(16).In(row.SlotOf(s))
 	r := h.own(&Recover{From: old, Folder: dfs.RootIno, Name: "a"})
 	if !r.More || h.own(&Recover{From: old, Into: r.Attr.Ino}).More {
 		t.Fatal("want two commands")
@@ -459,7 +462,7 @@ func TestLargeFileIsTruncatedRecoveredAndPurged(t *testing.T) {
 	}
 	h.do(&RemoveXattr{Ino: r.Attr.Ino, Name: "user.a"})
 	h.sweep()
-	if c, _, _ := h.view().Chunk(testChunk(1)); c.Live != cutMax+100 || bytes.Contains(h.table.dump(), []byte("secret")) {
+	if c, _, _ := h.view().Chunk(testChunk(1)); c.Live != CutMax+100 || bytes.Contains(h.table.dump(), []byte("secret")) {
 		t.Errorf("%d live bytes, want those of the copy; or the xattr is left", c.Live)
 	}
 	h.check()
@@ -483,11 +486,11 @@ func TestOldFolderHasNoMoreRightsThanToday(t *testing.T) {
 	b := newBench(t)
 	b.do(&Create{Parent: dfs.RootIno, Name: "d", Ino: 16, Mode: dfs.TypeDir | 0o755})
 	b.do(&Create{Parent: 16, Name: "program", Ino: 17, Mode: 0o4755})
-	slot := slotOf(b.own(&PutSnapshot{Name: "s"}).Token)
+	slot := row.SlotOf(b.own(&PutSnapshot{Name: "s"}).Token)
 	mode := func(ino dfs.Ino, want uint32) {
 		t.Helper()
-		if a, err := b.view().GetAttr(ino.In(slot)); err != nil || a.Mode&modePerm != want {
-			t.Errorf("mode %o, want %o: %v", a.Mode&modePerm, want, err)
+		if a, err := b.view().GetAttr(ino.In(slot)); err != nil || a.Mode&ModePerm != want {
+			t.Errorf("mode %o, want %o: %v", a.Mode&ModePerm, want, err)
 		}
 	}
 	mode(16, 0o755)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file keeps removed folders as orphans while they close a folder of a snapshot. No other row has their last permissions
@@ -12,43 +13,43 @@ import (
 
 // Reapable reports whether an inode is an orphan that the leader may free.
 func (v View) Reapable(ino dfs.Ino) (bool, error) {
-	in, err := v.inode(ino)
-	if err != nil || in == nil || in.Nlink > 0 || in.trashed != 0 {
+	in, err := v.InodeRow(ino)
+	if err != nil || in == nil || in.Nlink > 0 || in.Trashed != 0 {
 		return false, err
 	}
-	if !in.IsDir() || in.lastIn == 0 {
+	if !in.IsDir() || in.LastIn == 0 {
 		return true, nil
 	}
 	closed := false
-	err = v.eachVersion(in, func(old version) (more bool, err error) {
-		if closed, err = old.closes(version{in, v}); isVerdict(err) { // the sweep has freed its ACL
+	err = v.eachVersion(in, func(old Version) (more bool, err error) {
+		if closed, err = old.closes(Version{in, v}); IsVerdict(err) { // the sweep has freed its ACL
 			err = nil
 		}
 		return !closed, err
 	})
 	if err == nil && !closed {
-		var above []version
+		var above []Version
 		above, err = v.hiding(in)
 		closed = len(above) > 0
 	}
-	if err == nil && !closed && in.hides {
-		closed, err = v.hasSnapshotUpTo(in.lastIn)
+	if err == nil && !closed && in.Hides {
+		closed, err = v.hasSnapshotUpTo(in.LastIn)
 	}
 	return !closed, err
 }
 
 // uncountKept takes a removed folder off its quotas at once, because a snapshot may keep it as an orphan for months.
-func (tx *tx) uncountKept(in *inode) {
-	if in.IsDir() && in.lastIn != 0 && tx.memo.level >= TrustLevel {
-		in.expired = true
+func (tx *tx) uncountKept(in *row.Inode) {
+	if in.IsDir() && in.LastIn != 0 && tx.memo.level >= TrustLevel {
+		in.Expired = true
 	}
 }
 
 // eachVersion calls fn with each version of a folder in the old rows, and of those whose heir it is, while fn wants more.
-func (v View) eachVersion(folder *inode, fn func(old version) (more bool, err error)) (err error) {
+func (v View) eachVersion(folder *row.Inode, fn func(old Version) (more bool, err error)) (err error) {
 	more, todo := true, []dfs.Ino{folder.Ino}
-	follow := func(in *inode) {
-		for _, ino := range [...]dfs.Ino{in.descent.source, in.descent.first} {
+	follow := func(in *row.Inode) {
+		for _, ino := range [...]dfs.Ino{in.Descent.Source, in.Descent.First} {
 			if ino != 0 && !slices.Contains(todo, ino) {
 				todo = append(todo, ino)
 			}
@@ -57,13 +58,13 @@ func (v View) eachVersion(folder *inode, fn func(old version) (more bool, err er
 	follow(folder)
 	for i := 0; i < len(todo) && more && err == nil; i++ {
 		ino := todo[i]
-		err = eachOld(v.r, key1(kindInode, uint64(ino)), after(kindInode, uint64(ino)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
-			old, err := decodeInode(ino, row)
+		err = EachOld(v.Rows, row.Key1(row.KindInode, uint64(ino)), row.After(row.KindInode, uint64(ino)), func(_ []byte, _, last uint64, stored []byte) (bool, error) {
+			old, err := row.DecodeInode(ino, stored)
 			if err != nil || old.Nlink == 0 {
 				return err == nil, err
 			}
 			follow(old)
-			more, err = fn(version{old, v.asOf(last)})
+			more, err = fn(Version{old, v.asOf(last)})
 			return more, err
 		})
 	}
@@ -72,10 +73,10 @@ func (v View) eachVersion(folder *inode, fn func(old version) (more bool, err er
 
 // hiding lists folders above a folder that has moved. The first is the highest one that is closed to some user, and is not
 // above an earlier place too. The last is the nearest. The list is empty if the move has closed nothing.
-func (v View) hiding(folder *inode) ([]version, error) {
-	var places []version
-	err := v.eachVersion(folder, func(old version) (bool, error) {
-		if old.parent != folder.parent && !slices.ContainsFunc(places, func(p version) bool { return p.parent == old.parent }) {
+func (v View) hiding(folder *row.Inode) ([]Version, error) {
+	var places []Version
+	err := v.eachVersion(folder, func(old Version) (bool, error) {
+		if old.Parent != folder.Parent && !slices.ContainsFunc(places, func(p Version) bool { return p.Parent == old.Parent }) {
 			places = append(places, old)
 		}
 		return true, nil
@@ -83,13 +84,13 @@ func (v View) hiding(folder *inode) ([]version, error) {
 	if err != nil || len(places) == 0 {
 		return nil, err
 	}
-	now, err := version{folder, v}.ancestors(dfs.RootIno, v.latest)
+	now, err := Version{folder, v}.Ancestors(dfs.RootIno, v.Latest)
 	first := len(now)
 	for _, place := range places {
-		then, thenErr := place.ancestors(dfs.RootIno, v.latest)
+		then, thenErr := place.Ancestors(dfs.RootIno, v.Latest)
 		err = cmp.Or(err, thenErr)
-		if i := slices.IndexFunc(now[:first], func(f version) bool {
-			return !f.open(mayExec) && !f.isAmong(then)
+		if i := slices.IndexFunc(now[:first], func(f Version) bool {
+			return !f.open(MayExec) && !f.isAmong(then)
 		}); i >= 0 {
 			first = i
 		}
@@ -98,8 +99,8 @@ func (v View) hiding(folder *inode) ([]version, error) {
 }
 
 // markHiding notes in the folders above a folder that is being removed that they close it. So they outlive their own removal.
-func (tx *tx) markHiding(in *inode) error {
-	if !in.IsDir() || in.lastIn == 0 || tx.memo.level < areaLevel {
+func (tx *tx) markHiding(in *row.Inode) error {
+	if !in.IsDir() || in.LastIn == 0 || tx.memo.level < areaLevel {
 		return nil
 	}
 	above, err := tx.v.hiding(in)
@@ -108,8 +109,8 @@ func (tx *tx) markHiding(in *inode) error {
 		if err != nil {
 			return err
 		}
-		if folder != nil && !folder.hides {
-			folder.hides, folder.dirty = true, true
+		if folder != nil && !folder.Hides {
+			folder.Hides, folder.Dirty = true, true
 		}
 	}
 	return err
@@ -117,9 +118,9 @@ func (tx *tx) markHiding(in *inode) error {
 
 // hasSnapshotUpTo reports whether there is a snapshot whose number is not above a bound.
 func (v View) hasSnapshotUpTo(bound uint64) (has bool, err error) {
-	err = v.r.Scan(key0(kindSnapshot), key0(kindSnapshot+1), func(_, b []byte) (bool, error) {
-		s, err := decodeSnapshot(b)
-		has = !s.removed && s.Number <= bound
+	err = v.Rows.Scan(row.Key0(row.KindSnapshot), row.Key0(row.KindSnapshot+1), func(_, b []byte) (bool, error) {
+		s, err := row.DecodeSnapshot(b)
+		has = !s.Removed && s.Number <= bound
 		return !has, err
 	})
 	if err != nil || has {

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/format"
+	"dfs/meta/row"
 )
 
 // Level is the format level that this program understands: all commands and rows of that level and below. The state
@@ -71,7 +72,7 @@ func LevelOf(op Op) uint32 {
 	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *CountQuota, *Refuse:
 		return 7
 	case *Repoint:
-		if slices.ContainsFunc(op.Rows, func(r Repointed) bool { return IsSeries(r.Extent) }) {
+		if slices.ContainsFunc(op.Rows, func(r Repointed) bool { return row.IsSeries(r.Extent) }) {
 			return ScaleLevel
 		}
 		return ExactLevel
@@ -113,7 +114,7 @@ func LevelOf(op Op) uint32 {
 		}
 		level := uint32(1)
 		for i := range op.Servers {
-			level = max(level, serverLevel(&op.Servers[i]))
+			level = max(level, row.ServerLevel(&op.Servers[i]))
 		}
 		return level
 	case *SetPolicy:
@@ -143,17 +144,6 @@ func (e *LevelError) Error() string {
 	return fmt.Sprintf("this needs format level %d, and the metadata has level %d: install the same version of dfs on all masters", e.Needs, e.Has)
 }
 
-// A NewerError says that the state has a higher level than the program knows.
-type NewerError struct {
-	Level   uint32 // of the state
-	Program string // the version that raised it to that level
-	Knows   uint32 // the level that this program knows
-}
-
-func (e *NewerError) Error() string {
-	return fmt.Sprintf("the metadata has format level %d, written by dfs %q, and this program knows level %d: use that version of dfs or a later one", e.Level, e.Program, e.Knows)
-}
-
 // SetLevel raises the level of the state. It never falls.
 type SetLevel struct {
 	Level   uint32
@@ -164,33 +154,33 @@ func (o *SetLevel) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	if o.Level <= cl.level {
+	if o.Level <= cl.Level {
 		return Reply{}, nil
 	}
-	if len(o.Program) > hostMax {
+	if len(o.Program) > row.HostMax {
 		return Reply{}, dfs.EINVAL
 	}
-	if tx.memo.level = o.Level; cl.level < areaLevel && o.Level >= areaLevel {
+	if tx.memo.level = o.Level; cl.Level < areaLevel && o.Level >= areaLevel {
 		if err := cmp.Or(tx.beginRecount(), tx.noteReady(0)); err != nil {
 			return Reply{}, err
 		}
 	}
-	cl.level, cl.program = o.Level, o.Program
-	return Reply{}, tx.t.Set(key0(kindCluster), cl.encode(nil))
+	cl.Level, cl.Program = o.Level, o.Program
+	return Reply{}, tx.t.Set(row.Key0(row.KindCluster), cl.Encode(nil))
 }
 
 // Level returns the level of the state, and the version of the program that raised it. It also works for a state
 // that this program cannot read.
 func (v View) Level() (level uint32, program string, err error) {
-	b, err := v.r.Get(key0(kindCluster))
+	b, err := v.Rows.Get(row.Key0(row.KindCluster))
 	if err != nil || b == nil {
 		return 1, "", err
 	}
-	level, program, _ = clusterLevel(b)
+	level, program, _ = row.ClusterLevel(b)
 	return level, program, nil
 }
 

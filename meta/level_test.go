@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"errors"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 func TestLevelOnlyRises(t *testing.T) {
@@ -37,8 +39,8 @@ func TestLevelOnlyRises(t *testing.T) {
 // says which program it was.
 func TestLaterStateIsRefused(t *testing.T) {
 	b := newBench(t)
-	row := (&cluster{id: 1, buckets: 8, epoch: 1, level: Level + 1, program: "v9.9"}).encode(nil)
-	if err := b.table.Set(key0(kindCluster), append(row, "what only it knows"...)); err != nil {
+	stored := (&row.Cluster{ID: 1, Buckets: 8, Epoch: 1, Level: Level + 1, Program: "v9.9"}).Encode(nil)
+	if err := b.table.Set(row.Key0(row.KindCluster), append(stored, "what only it knows"...)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Apply(b.table, Command{Op: &PutMap{Epoch: 1}})

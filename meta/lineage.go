@@ -2,10 +2,10 @@ package meta
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file says which snapshots have the inodes of an area: its own, and those of the areas above. A scheduled snapshot
@@ -51,11 +51,11 @@ func newestUpTo(list []uint64, n uint64) uint64 {
 	return 0
 }
 
-// upTo returns the newest snapshot that is not above n, and no scheduled one in a gap.
-func (s *series) upTo(n uint64, gaps []gap) uint64 {
+// UpTo returns the newest snapshot that is not above n, and no scheduled one in a gap.
+func (s *series) upTo(n uint64, gaps []row.Gap) uint64 {
 	scheduled := newestUpTo(s.scheduled, n)
 	for i := gapOf(gaps, scheduled); i >= 0; i = gapOf(gaps, scheduled) {
-		scheduled = newestUpTo(s.scheduled, gaps[i].after)
+		scheduled = newestUpTo(s.scheduled, gaps[i].After)
 	}
 	return max(scheduled, newestUpTo(s.named, n))
 }
@@ -65,7 +65,7 @@ type areaMemo struct {
 	series
 	above    dfs.Ino
 	schedule AreaSchedule
-	changed  bool // it has its row in tableChanged
+	changed  bool // it has its row in row.TableChanged
 }
 
 // areasKept is how many areas a Memo has at most.
@@ -84,13 +84,13 @@ func (m *Memo) area(v View, area dfs.Ino) (*areaMemo, error) {
 	for i := range list {
 		a.add(&list[i])
 	}
-	if a.above, err = v.areaAbove(area); err != nil {
+	if a.above, err = v.AreaAbove(area); err != nil {
 		return nil, err
 	}
 	if a.schedule, err = v.Schedule(area); err != nil {
 		return nil, err
 	}
-	marker, err := v.r.Get(areaKey(tableChanged, uint64(area)))
+	marker, err := v.Rows.Get(row.AreaKey(row.TableChanged, uint64(area)))
 	if err != nil {
 		return nil, err
 	}
@@ -101,43 +101,40 @@ func (m *Memo) area(v View, area dfs.Ino) (*areaMemo, error) {
 	return a, nil
 }
 
-// holder returns the newest snapshot that has the inodes of an area and whose number is not above n; 0 when there is none.
-func (m *Memo) holder(v View, area dfs.Ino, n uint64) (newest uint64, err error) {
-	if area == 0 || m.rules&RuleAreaHistory == 0 {
+// Holder returns the newest snapshot that has the inodes of an area and whose number is not above n; 0 when there is none.
+func (m *Memo) Holder(v View, area dfs.Ino, n uint64) (newest uint64, err error) {
+	if area == 0 || m.Rules&RuleAreaHistory == 0 {
 		return m.upTo(n), nil
 	}
-	var gaps []gap
+	var gaps []row.Gap
 	for area != 0 {
 		a, err := m.area(v, area)
 		if err != nil {
 			return 0, err
 		}
 		newest = max(newest, a.upTo(n, gaps))
-		area, gaps = a.above, append(gaps, a.schedule.gaps...)
+		area, gaps = a.above, append(gaps, a.schedule.Gaps...)
 	}
 	return max(newest, m.whole.upTo(n, gaps)), nil
 }
 
-// anySnapshot is a bound that leaves out no snapshot.
-const anySnapshot = math.MaxUint64
-
-// areaAbove returns the next area above an area, also above one whose folder is gone.
-func (v View) areaAbove(area dfs.Ino) (dfs.Ino, error) {
-	a, err := v.area(area)
+// AreaAbove returns the next area above an area, also above one whose folder is gone.
+func (v View) AreaAbove(area dfs.Ino) (dfs.Ino, error) {
+	a, err := v.AreaRow(area)
 	if err != nil || a == nil {
 		return 0, err
 	}
-	return a.above, nil
+	return a.Above, nil
 }
 
-// eachAbove calls fn for an area and for those above it, without area 0, until fn returns false or an error.
-func (v View) eachAbove(area dfs.Ino, fn func(dfs.Ino) (bool, error)) error {
+// EachAbove calls fn for an area and for those above it, without area 0, until fn returns false or an error.
+func (v View) EachAbove(area dfs.Ino, fn func(dfs.Ino) (bool, error)) error {
 	for area != 0 {
 		more, err := fn(area)
 		if err != nil || !more {
 			return err
 		}
-		if area, err = v.areaAbove(area); err != nil {
+		if area, err = v.AreaAbove(area); err != nil {
 			return err
 		}
 	}
@@ -146,15 +143,15 @@ func (v View) eachAbove(area dfs.Ino, fn func(dfs.Ino) (bool, error)) error {
 
 // areaOf returns the latest area of an inode of today or of some snapshot. known is false if no row has the inode.
 func (v View) areaOf(ino dfs.Ino) (area dfs.Ino, known bool, err error) {
-	k := key1(kindInode, uint64(ino))
-	row, err := v.r.Get(k)
-	if err == nil && row == nil {
-		_, row, err = v.r.Last(oldKey(k, 0), oldKey(k, anySnapshot))
+	k := row.Key1(row.KindInode, uint64(ino))
+	stored, err := v.Rows.Get(k)
+	if err == nil && stored == nil {
+		_, stored, err = v.Rows.Last(row.OldKey(k, 0), row.OldKey(k, row.AnySnapshot))
 	}
-	if err != nil || row == nil {
+	if err != nil || stored == nil {
 		return 0, false, err
 	}
-	in, err := decodeInode(ino, row)
+	in, err := row.DecodeInode(ino, stored)
 	return in.Area, true, err
 }
 
@@ -167,16 +164,16 @@ type scope struct {
 // relation says whether an area is in the folder of a snapshot, and whether a schedule has kept it out all the same.
 func (v View) relation(s *Snapshot, area dfs.Ino) (inside, leftOut bool, err error) {
 	inside = s.Area == 0
-	err = v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+	err = v.EachAbove(area, func(at dfs.Ino) (bool, error) {
 		if at == s.Area {
 			inside = true
 			return false, nil
 		}
-		if !s.partial || leftOut {
+		if !s.Partial || leftOut {
 			return true, nil
 		}
 		schedule, err := v.Schedule(at)
-		leftOut = gapOf(schedule.gaps, s.Number) >= 0
+		leftOut = gapOf(schedule.Gaps, s.Number) >= 0
 		return true, err
 	})
 	return inside, inside && leftOut, err
@@ -184,15 +181,15 @@ func (v View) relation(s *Snapshot, area dfs.Ino) (inside, leftOut bool, err err
 
 // covers reports whether the view has the inodes of an area.
 func (v View) covers(area dfs.Ino) (bool, error) {
-	if v.scope == nil || area == v.scope.Area {
+	if v.Scope == nil || area == v.Scope.Area {
 		return true, nil
 	}
-	if has, known := v.scope.has[area]; known {
+	if has, known := v.Scope.has[area]; known {
 		return has, nil
 	}
-	has, err := v.Covers(&v.scope.Snapshot, area)
+	has, err := v.Covers(&v.Scope.Snapshot, area)
 	if err == nil {
-		v.scope.has[area] = has
+		v.Scope.has[area] = has
 	}
 	return has, err
 }
@@ -200,10 +197,10 @@ func (v View) covers(area dfs.Ino) (bool, error) {
 // LeavesOut reports whether the view is of a scheduled snapshot that has left out the area of an inode of another view.
 // The attributes may be nil.
 func (v View) LeavesOut(a *dfs.Attr) (bool, error) {
-	if a == nil || v.scope == nil || !v.scope.partial {
+	if a == nil || v.Scope == nil || !v.Scope.Partial {
 		return false, nil
 	}
-	_, leftOut, err := v.relation(&v.scope.Snapshot, a.Area)
+	_, leftOut, err := v.relation(&v.Scope.Snapshot, a.Area)
 	return leftOut, err
 }
 
@@ -218,15 +215,15 @@ func (leftOutError) Unwrap() error { return dfs.ENOENT }
 // ErrLeftOut is the ENOENT of a name that was there, and that its snapshot does not have.
 var ErrLeftOut error = leftOutError{}
 
-// whyAbsent explains a name of a snapshot that leads to no inode: it is purged, or left out.
-func (v View) whyAbsent(e dentry) error {
-	if v.scope == nil {
+// WhyAbsent explains a name of a snapshot that leads to no inode: it is purged, or left out.
+func (v View) WhyAbsent(e row.Dentry) error {
+	if v.Scope == nil {
 		return dfs.ENOENT
 	}
-	if e.mode == dfs.TypeDir { // a purge takes only files
+	if e.Mode == dfs.TypeDir { // a purge takes only files
 		return ErrLeftOut
 	}
-	area, known, err := v.present().areaOf(e.ino)
+	area, known, err := v.present().areaOf(e.Ino)
 	if err != nil || !known {
 		return orVerdict(err, dfs.ENOENT)
 	}
@@ -241,19 +238,19 @@ func (v View) Apart(areas, folders []dfs.Ino) (map[dfs.Ino]bool, error) {
 	wanted, above, apart := map[dfs.Ino]bool{}, map[dfs.Ino]bool{dfs.RootIno: true}, map[dfs.Ino]bool{}
 	for _, at := range areas {
 		for wanted[at] = true; !above[at]; {
-			in, err := v.inode(at)
+			in, err := v.InodeRow(at)
 			if err != nil {
 				return nil, err
 			}
 			if above[at] = true; in != nil {
-				at = in.parent
+				at = in.Parent
 			}
 		}
 	}
 	for _, folder := range folders {
 		area, _, err := v.areaOf(folder)
 		apart[folder] = !above[folder] && (!folder.IsHidden() || folder.InSnapshot())
-		err = cmp.Or(err, v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+		err = cmp.Or(err, v.EachAbove(area, func(at dfs.Ino) (bool, error) {
 			apart[folder] = apart[folder] && !wanted[at]
 			return apart[folder], nil
 		}))

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -53,7 +54,7 @@ func (k *Keys) List(q KeyQuery) (KeyPage, error) {
 	}
 	w, err := k.Way(q.Prefix)
 	if err == nil && !w.Deep() {
-		if err = k.may(w.dir, mayRead); err == nil && q.Limit > 0 {
+		if err = k.may(w.dir, MayRead); err == nil && q.Limit > 0 {
 			err = l.folder(w.dir, strings.TrimSuffix(q.Prefix, w.Key))
 		}
 	}
@@ -89,12 +90,12 @@ func (l *lister) add(key string, ino dfs.Ino) {
 }
 
 // folder lists a folder whose key is base.
-func (l *lister) folder(dir *inode, base string) error {
+func (l *lister) folder(dir *row.Inode, base string) error {
 	if dir.Size > sortedMax && !l.v.indexed(dir) && l.slot == 0 && !l.q.Sort {
 		l.page.Unordered, l.done = dir.Ino, true
 		return nil
 	}
-	own := base != "" && base >= l.from && dir.isKey()
+	own := base != "" && base >= l.from && isKey(dir)
 	for start, wanted, more := "", l.q.Limit+1, true; more && !l.done; own = false {
 		if rest, inside := strings.CutPrefix(l.from, base); inside {
 			part, _ := object.Cut(rest)
@@ -102,12 +103,12 @@ func (l *lister) folder(dir *inode, base string) error {
 		} else if l.from > base {
 			return nil
 		}
-		var list []child
+		var list []row.Child
 		var err error
 		if list, more, err = l.v.children(dir, start, wanted); err != nil {
 			return err
 		}
-		if own && (len(list) == 0 || list[0].part != "") {
+		if own && (len(list) == 0 || list[0].Part != "") {
 			l.add(base, dir.Ino)
 		}
 		had := len(l.page.Keys)
@@ -115,18 +116,18 @@ func (l *lister) folder(dir *inode, base string) error {
 			if l.done {
 				break
 			}
-			if err := l.child(base+c.part, c); err != nil {
+			if err := l.child(base+c.Part, c); err != nil {
 				return err
 			}
-			start = c.part + "\x01"
+			start = c.Part + "\x01"
 		}
 		wanted = min(2*(len(l.page.Keys)-had), l.q.Limit) + 2 // a delimiter may pass over most names
 	}
 	return nil
 }
 
-func (l *lister) child(key string, c child) error {
-	folder, most := object.IsFolder(c.part), object.KeyMax
+func (l *lister) child(key string, c row.Child) error {
+	folder, most := object.IsFolder(c.Part), object.KeyMax
 	if l.uploads {
 		most = object.UploadKeyMax
 	}
@@ -138,25 +139,25 @@ func (l *lister) child(key string, c child) error {
 		l.skip(key)
 	case common != "":
 		l.add(common, 0)
-	case !folder && c.escaped == 0:
-		l.add(key, c.ino)
+	case !folder && c.Escaped == 0:
+		l.add(key, c.Ino)
 	case !folder:
-		in, err := l.v.inode(c.ino)
-		if err != nil && !isVerdict(err) {
+		in, err := l.v.InodeRow(c.Ino)
+		if err != nil && !IsVerdict(err) {
 			return err
-		} else if in != nil && in.s3.outdone {
+		} else if in != nil && in.S3.Outdone {
 			l.skip(key)
 		} else {
-			l.add(key, c.ino)
+			l.add(key, c.Ino)
 		}
 	default:
-		dir, err := l.inode(c.ino)
+		dir, err := l.inode(c.Ino)
 		if err == nil && dir != nil {
-			if err = l.may(dir, mayRead|mayExec); err == nil {
+			if err = l.may(dir, MayRead|MayExec); err == nil {
 				err = l.folder(dir, key)
 			}
 		}
-		if err != nil && !isVerdict(err) {
+		if err != nil && !IsVerdict(err) {
 			return err
 		}
 		l.skip(key)
@@ -179,7 +180,7 @@ func (k *Keys) Describe(keys []ListedKey) error {
 			objects = append(objects, &keys[i])
 		}
 	}
-	return eachOf(k.v.r.Scan, kindInode, objects, func(x *ListedKey) uint64 { return uint64(x.Ino) }, func(same []*ListedKey, _, row []byte) (bool, error) {
+	return EachOf(k.v.Rows.Scan, row.KindInode, objects, func(x *ListedKey) uint64 { return uint64(x.Ino) }, func(same []*ListedKey, _, row []byte) (bool, error) {
 		in, err := k.v.named(same[0].Ino, row)
 		if in == nil {
 			return true, err
@@ -188,7 +189,7 @@ func (k *Keys) Describe(keys []ListedKey) error {
 		if err != nil {
 			return false, err
 		}
-		if err := k.v.may(in, k.cred, mayRead); isVerdict(err) { // a sum gives a short secret away
+		if err := k.v.May(in, k.cred, MayRead); IsVerdict(err) { // a sum gives a short secret away
 			digest = object.Digest{}
 		} else if err != nil {
 			return false, err

@@ -1,11 +1,10 @@
 package meta
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // locksMax is how many locks of one file a session can have.
@@ -114,41 +113,41 @@ func (o *PutLocks) apply(tx *tx) (Reply, error) {
 }
 
 func (tx *tx) nextToken() (uint64, error) {
-	b, err := tx.t.Get(key0(kindToken))
+	b, err := tx.t.Get(row.Key0(row.KindToken))
 	if err != nil {
 		return 0, err
 	}
 	var last uint64
 	if b != nil {
-		if last, err = decodeNumber("token", b); err != nil {
+		if last, err = row.DecodeNumber("token", b); err != nil {
 			return 0, err
 		}
 	}
-	return last + 1, tx.t.Set(key0(kindToken), encodeNumber(nil, last+1))
+	return last + 1, tx.t.Set(row.Key0(row.KindToken), row.EncodeNumber(nil, last+1))
 }
 
 // putLocks writes the locks of the session.
 func (tx *tx) putLocks(ino dfs.Ino, ls dfs.Locks) error {
-	row, marker := key2(kindLock, uint64(ino), uint64(tx.c.Session)), key2(kindLocked, uint64(tx.c.Session), uint64(ino))
+	stored, marker := row.Key2(row.KindLock, uint64(ino), uint64(tx.c.Session)), row.Key2(row.KindLocked, uint64(tx.c.Session), uint64(ino))
 	if len(ls) == 0 {
-		return errors.Join(tx.t.Delete(row), tx.t.Delete(marker))
+		return errors.Join(tx.t.Delete(stored), tx.t.Delete(marker))
 	}
-	return errors.Join(tx.t.Set(row, encodeLocks(nil, ls)), tx.t.Set(marker, markerRow))
+	return errors.Join(tx.t.Set(stored, row.EncodeLocks(nil, ls)), tx.t.Set(marker, row.Marker))
 }
 
 // unlockAll removes all locks of a session.
 func (tx *tx) unlockAll(id dfs.SessionID) error {
 	var inos []uint64
-	lo, hi := key1(kindLocked, uint64(id)), after(kindLocked, uint64(id))
+	lo, hi := row.Key1(row.KindLocked, uint64(id)), row.After(row.KindLocked, uint64(id))
 	err := tx.t.Scan(lo, hi, func(k, _ []byte) (bool, error) {
-		inos = append(inos, number(k, 1))
+		inos = append(inos, row.Number(k, 1))
 		return true, nil
 	})
 	if err != nil {
 		return err
 	}
 	for _, ino := range inos {
-		if err := tx.t.Delete(key2(kindLock, ino, uint64(id))); err != nil {
+		if err := tx.t.Delete(row.Key2(row.KindLock, ino, uint64(id))); err != nil {
 			return err
 		}
 	}
@@ -157,22 +156,22 @@ func (tx *tx) unlockAll(id dfs.SessionID) error {
 
 // locks calls fn for each session that has locks of a file, until it fails.
 func (v View) locks(ino dfs.Ino, fn func(dfs.SessionID, dfs.Locks) error) error {
-	return v.r.Scan(key1(kindLock, uint64(ino)), after(kindLock, uint64(ino)), func(k, b []byte) (bool, error) {
-		ls, err := decodeLocks(b)
+	return v.Rows.Scan(row.Key1(row.KindLock, uint64(ino)), row.After(row.KindLock, uint64(ino)), func(k, b []byte) (bool, error) {
+		ls, err := row.DecodeLocks(b)
 		if err != nil {
 			return false, err
 		}
-		return true, fn(dfs.SessionID(number(k, 1)), ls)
+		return true, fn(dfs.SessionID(row.Number(k, 1)), ls)
 	})
 }
 
 // locksOf returns the locks that one session has of a file.
 func (v View) locksOf(ino dfs.Ino, session dfs.SessionID) (dfs.Locks, error) {
-	b, err := v.r.Get(key2(kindLock, uint64(ino), uint64(session)))
+	b, err := v.Rows.Get(row.Key2(row.KindLock, uint64(ino), uint64(session)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeLocks(b)
+	return row.DecodeLocks(b)
 }
 
 // Conflicts lists the locks that conflict with one that a session wants.
@@ -204,106 +203,17 @@ func (v View) LocksOf(session dfs.SessionID, ino dfs.Ino) (dfs.Locks, error) {
 // Locks lists locks by inode, after the inode after. It lists all locks of an inode, and stops after limit locks.
 func (v View) Locks(after dfs.Ino, limit int) ([]Held, error) {
 	var out []Held
-	lo := key1(kindLock, uint64(after)+1)
-	err := v.r.Scan(lo, key0(kindLock+1), func(k, b []byte) (bool, error) {
-		ino := dfs.Ino(number(k, 0))
+	lo := row.Key1(row.KindLock, uint64(after)+1)
+	err := v.Rows.Scan(lo, row.Key0(row.KindLock+1), func(k, b []byte) (bool, error) {
+		ino := dfs.Ino(row.Number(k, 0))
 		if len(out) >= limit && out[len(out)-1].Ino != ino {
 			return false, nil
 		}
-		ls, err := decodeLocks(b)
+		ls, err := row.DecodeLocks(b)
 		for _, l := range ls {
-			out = append(out, Held{ino, dfs.SessionID(number(k, 1)), l})
+			out = append(out, Held{ino, dfs.SessionID(row.Number(k, 1)), l})
 		}
 		return true, err
 	})
 	return out, err
-}
-
-// Optional parts of a lock's row.
-const (
-	lockToken = 1 << iota
-	lockName
-	lockMount
-	lockEnd
-)
-
-func encodeLocks(b []byte, ls dfs.Locks) []byte {
-	b = append(b, rowVersion)
-	b = binary.AppendUvarint(b, uint64(len(ls)))
-	for _, l := range ls {
-		var has uint64
-		if l.Token != 0 {
-			has |= lockToken
-		}
-		if l.Name != "" {
-			has |= lockName
-		}
-		if l.Mount {
-			has |= lockMount
-		}
-		for _, n := range [...]uint64{has, uint64(l.Kind), uint64(l.Type), l.Owner, l.File, l.Start, l.End - l.Start, uint64(l.PID)} {
-			b = binary.AppendUvarint(b, n)
-		}
-		if l.Token != 0 {
-			b = binary.AppendUvarint(b, l.Token)
-		}
-		if l.Name != "" {
-			b = appendString(b, l.Name)
-		}
-	}
-	return b
-}
-
-func decodeLocks(b []byte) (dfs.Locks, error) {
-	d := decode("lock", b)
-	var ls dfs.Locks
-	for range d.Count(8) {
-		has := d.Uvarint()
-		if has >= lockEnd {
-			d.Fail(fmt.Errorf("unknown parts %#x", has))
-		}
-		l := dfs.Lock{Kind: dfs.LockKind(d.Uvarint32()), Type: dfs.LockType(d.Uvarint32()), Owner: d.Uvarint(), File: d.Uvarint(), Start: d.Uvarint()}
-		l.End = l.Start + d.Uvarint()
-		l.Mount = has&lockMount != 0
-		l.PID = d.Uvarint32()
-		if has&lockToken != 0 {
-			l.Token = d.Uvarint()
-		}
-		if has&lockName != 0 {
-			l.Name = d.String(dfs.NameMax)
-		}
-		if d.Err == nil && (!l.Valid() || l.Type == dfs.Unlocked) {
-			d.Fail(fmt.Errorf("impossible lock %+v", l))
-		}
-		ls = append(ls, l)
-	}
-	return ls, d.Done()
-}
-
-// readLocks checks the rows of locks.
-func (c *checker) readLocks() {
-	rows := map[[2]uint64]bool{}
-	c.each(kindLock, 2, func(k, b []byte) error {
-		ino, session := number(k, 0), number(k, 1)
-		rows[[2]uint64{session, ino}] = true
-		if c.sessions[dfs.SessionID(session)] == nil {
-			c.ino(dfs.Ino(ino), "is locked by session %x, which is none", session)
-		}
-		ls, err := decodeLocks(b)
-		if err == nil && len(ls) == 0 {
-			err = errors.New("no lock in it")
-		}
-		return err
-	})
-	c.each(kindLocked, 2, func(k, _ []byte) error {
-		key := [2]uint64{number(k, 0), number(k, 1)}
-		if !rows[key] {
-			c.ino(dfs.Ino(key[1]), "is marked as locked by session %x, and is not", key[0])
-		}
-		delete(rows, key)
-		return nil
-	})
-	for key := range rows {
-		c.ino(dfs.Ino(key[1]), "is locked by session %x without a marker", key[0])
-	}
 }

@@ -1,9 +1,10 @@
-package meta
+package meta_test
 
 import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // TestTokensFenceOutTheLastHolder: a service remembers the greatest token. It refuses a program whose lock went to

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Lookup finds a name in a folder that cred may search; also "." and "..".
@@ -19,18 +20,18 @@ func (v View) Lookup(cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, erro
 	return in.Attr, nil
 }
 
-func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*inode, error) {
+func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*row.Inode, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	dir, err := v.inode(parent)
+	dir, err := v.InodeRow(parent)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkDir(dir); err != nil {
 		return nil, err
 	}
-	if err := v.may(dir, cred, mayExec); err != nil {
+	if err := v.May(dir, cred, MayExec); err != nil {
 		return nil, err
 	}
 	switch {
@@ -39,23 +40,23 @@ func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*inode, error
 	case name == ".." && v.isTop(dir.Ino):
 		return dir, nil
 	case name == "..":
-		return v.stale(dir.parent)
+		return v.ExistingInode(dir.Parent)
 	case dir.Nlink == 0:
 		return nil, dfs.ENOENT
 	case len(name) > dfs.NameMax:
 		return nil, dfs.ENAMETOOLONG
 	}
-	b, err := v.bucket(parent, name)
+	b, err := v.Bucket(parent, name)
 	if err != nil {
 		return nil, err
 	}
-	i := b.find(name)
+	i := b.Find(name)
 	if i < 0 {
 		return nil, dfs.ENOENT
 	}
-	in, err := v.stale(b.list[i].ino)
-	if v.snapshot != 0 && errors.Is(err, dfs.ESTALE) {
-		err = v.whyAbsent(b.list[i])
+	in, err := v.ExistingInode(b.List[i].Ino)
+	if v.SnapshotNumber != 0 && errors.Is(err, dfs.ESTALE) {
+		err = v.WhyAbsent(b.List[i])
 	}
 	return in, err
 }
@@ -66,7 +67,7 @@ func (v View) Resolve(cred dfs.Cred, path string) (dfs.Attr, error) {
 	if len(path) >= dfs.PathMax {
 		return dfs.Attr{}, dfs.ENAMETOOLONG
 	}
-	at, err := v.stale(v.root())
+	at, err := v.ExistingInode(v.root())
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -88,9 +89,9 @@ func (v View) Resolve(cred dfs.Cred, path string) (dfs.Attr, error) {
 			if links++; links > dfs.SymlinkMax {
 				return dfs.Attr{}, dfs.ELOOP
 			}
-			target := at.target
+			target := at.Target
 			if at = dir; strings.HasPrefix(target, "/") {
-				if at, err = v.stale(v.root()); err != nil {
+				if at, err = v.ExistingInode(v.root()); err != nil {
 					return dfs.Attr{}, err
 				}
 			}

@@ -1,12 +1,15 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 func (o *PutMaster) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	if o.ID == 0 || o.Name == "" || len(o.Name) > hostMax || len(o.Addr) > hostMax {
+	if o.ID == 0 || o.Name == "" || len(o.Name) > row.HostMax || len(o.Addr) > row.HostMax {
 		return Reply{}, dfs.EINVAL
 	}
 	list, err := tx.v.Masters()
@@ -18,14 +21,14 @@ func (o *PutMaster) apply(tx *tx) (Reply, error) {
 			return Reply{}, dfs.EEXIST
 		}
 	}
-	return Reply{}, tx.t.Set(key1(kindMaster, uint64(o.ID)), encodeMaster(nil, Master{Name: o.Name, Addr: o.Addr}))
+	return Reply{}, tx.t.Set(row.Key1(row.KindMaster, uint64(o.ID)), row.EncodeMaster(nil, Master{Name: o.Name, Addr: o.Addr}))
 }
 
 func (o *RemoveMaster) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	k := key1(kindMaster, uint64(o.ID))
+	k := row.Key1(row.KindMaster, uint64(o.ID))
 	b, err := tx.t.Get(k)
 	if err != nil {
 		return Reply{}, err

@@ -1,9 +1,8 @@
 package meta
 
 import (
-	"encoding/binary"
-
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Memo has what each command would have to read of snapshots, trash and quotas. So a file system without them pays
@@ -11,7 +10,7 @@ import (
 type Memo struct {
 	loaded bool
 	level  uint32 // of the state
-	features
+	row.Features
 	snapshots  []uint64              // numbers of those of the whole file system that are not removed, in order
 	whole      series                // the same, by kind
 	areas      map[dfs.Ino]*areaMemo // those that commands have needed
@@ -23,44 +22,28 @@ type Memo struct {
 	split      dfs.ChunkID // see View.splitCounted
 }
 
-// features is the one row of kindFeatures.
-type features struct {
-	rules        dfs.Rules
-	lastSnapshot uint64
-}
-
-func (f features) encode(b []byte) []byte {
-	return binary.AppendUvarint(encodeNumber(b, uint64(f.rules)), f.lastSnapshot)
-}
-
-func decodeFeatures(b []byte) (features, error) {
-	d := decode("features", b)
-	f := features{rules: dfs.Rules(d.Uvarint32()), lastSnapshot: d.Uvarint()}
-	return f, d.Done()
-}
-
-func (v View) features() (features, error) {
-	b, err := v.r.Get(key0(kindFeatures))
+func (v View) features() (row.Features, error) {
+	b, err := v.Rows.Get(row.Key0(row.KindFeatures))
 	if err != nil || b == nil {
-		return features{}, err
+		return row.Features{}, err
 	}
-	return decodeFeatures(b)
+	return row.DecodeFeatures(b)
 }
 
 // Rules returns what the cluster has begun to use.
 func (v View) Rules() (dfs.Rules, error) {
 	f, err := v.features()
-	return f.rules, err
+	return f.Rules, err
 }
 
 // use notes that the cluster uses some rules, and writes the row of the features.
 func (tx *tx) use(rules dfs.Rules) error {
-	tx.memo.rules |= rules
-	return tx.t.Set(key0(kindFeatures), tx.memo.features.encode(nil))
+	tx.memo.Rules |= rules
+	return tx.t.Set(row.Key0(row.KindFeatures), tx.memo.Features.Encode(nil))
 }
 
-// load reads the rows, once.
-func (m *Memo) load(v View) (err error) {
+// Load reads the rows, once.
+func (m *Memo) Load(v View) (err error) {
 	if m.loaded {
 		return nil
 	}
@@ -68,10 +51,10 @@ func (m *Memo) load(v View) (err error) {
 	if m.level, _, err = v.Level(); err != nil {
 		return err
 	}
-	if m.split, err = v.splitCounted(); err != nil {
+	if m.split, err = v.SplitCounted(); err != nil {
 		return err
 	}
-	if m.features, err = v.features(); err != nil || m.rules == 0 {
+	if m.Features, err = v.features(); err != nil || m.Rules == 0 {
 		m.loaded = err == nil
 		return err
 	}
@@ -90,21 +73,21 @@ func (m *Memo) load(v View) (err error) {
 	for _, q := range quotas {
 		m.quotas[q.ID] = true
 	}
-	err = v.r.Scan(key0(kindTrashRule), key0(kindTrashRule+1), func(k, b []byte) (_ bool, err error) {
-		m.trashRules[dfs.Ino(number(k, 0))], err = decodeTrashRule(b)
+	err = v.Rows.Scan(row.Key0(row.KindTrashRule), row.Key0(row.KindTrashRule+1), func(k, b []byte) (_ bool, err error) {
+		m.trashRules[dfs.Ino(row.Number(k, 0))], err = row.DecodeTrashRule(b)
 		return true, err
 	})
 	m.loaded = err == nil
 	return err
 }
 
-// newest returns a number that no snapshot exceeds and each later one does; 0 when no row has to be kept.
-func (m *Memo) newest() uint64 {
-	if m.rules&RuleAreaHistory != 0 {
-		return m.lastSnapshot
+// Newest returns a number that no snapshot exceeds and each later one does; 0 when no row has to be kept.
+func (m *Memo) Newest() uint64 {
+	if m.Rules&RuleAreaHistory != 0 {
+		return m.LastSnapshot
 	}
-	return m.upTo(anySnapshot)
+	return m.upTo(row.AnySnapshot)
 }
 
-// upTo returns the newest snapshot of the whole file system whose number is not above n; 0 when there is none.
+// UpTo returns the newest snapshot of the whole file system whose number is not above n; 0 when there is none.
 func (m *Memo) upTo(n uint64) uint64 { return newestUpTo(m.snapshots, n) }

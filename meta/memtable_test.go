@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"bytes"
@@ -8,28 +8,31 @@ import (
 	"github.com/google/btree"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
-type row struct{ k, v []byte }
+type keyValue struct{ k, v []byte }
 
 // memTable is a Table in memory.
 type memTable struct {
-	rows *btree.BTreeG[row]
+	rows *btree.BTreeG[keyValue]
 	sets int
 }
 
 func newMemTable() *memTable {
-	return &memTable{rows: btree.NewG(32, func(a, b row) bool { return bytes.Compare(a.k, b.k) < 0 })}
+	return &memTable{rows: btree.NewG(32, func(a, b keyValue) bool { return bytes.Compare(a.k, b.k) < 0 })}
 }
 
 func (t *memTable) Get(k []byte) ([]byte, error) {
-	r, _ := t.rows.Get(row{k: k})
+	r, _ := t.rows.Get(keyValue{k: k})
 	return r.v, nil
 }
 
 func (t *memTable) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
 	var err error
-	t.rows.AscendRange(row{k: lo}, row{k: hi}, func(r row) bool {
+	t.rows.AscendRange(keyValue{k: lo}, keyValue{k: hi}, func(r keyValue) bool {
 		var more bool
 		more, err = fn(r.k, r.v)
 		return more && err == nil
@@ -38,7 +41,7 @@ func (t *memTable) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error
 }
 
 func (t *memTable) Last(lo, hi []byte) (k, v []byte, err error) {
-	t.rows.DescendLessOrEqual(row{k: hi}, func(r row) bool {
+	t.rows.DescendLessOrEqual(keyValue{k: hi}, func(r keyValue) bool {
 		if bytes.Equal(r.k, hi) {
 			return true
 		}
@@ -52,12 +55,12 @@ func (t *memTable) Last(lo, hi []byte) (k, v []byte, err error) {
 
 func (t *memTable) Set(k, v []byte) error {
 	t.sets++
-	t.rows.ReplaceOrInsert(row{bytes.Clone(k), bytes.Clone(v)})
+	t.rows.ReplaceOrInsert(keyValue{bytes.Clone(k), bytes.Clone(v)})
 	return nil
 }
 
 func (t *memTable) Delete(k []byte) error {
-	t.rows.Delete(row{k: k})
+	t.rows.Delete(keyValue{k: k})
 	return nil
 }
 
@@ -67,9 +70,9 @@ func (t *memTable) dump() []byte { return t.dumpBut() }
 // dumpBut is all bytes of the table without the rows of some kinds.
 func (t *memTable) dumpBut(kinds ...byte) []byte {
 	var b []byte
-	t.rows.Ascend(func(r row) bool {
+	t.rows.Ascend(func(r keyValue) bool {
 		if !slices.Contains(kinds, r.k[0]) {
-			b = appendString(appendString(b, string(r.k)), string(r.v))
+			b = row.AppendString(row.AppendString(b, string(r.k)), string(r.v))
 		}
 		return true
 	})
@@ -98,7 +101,7 @@ type bench struct {
 
 // newBench bootstraps a table, with one chunk server per position of copies=3
 // and one session.
-func newBench(t tester) *bench { return newBenchHash(t, hashName) }
+func newBench(t tester) *bench { return newBenchHash(t, row.HashName) }
 
 func newBenchHash(t tester, hash func(string) uint64) *bench {
 	b := &bench{t: t, table: newMemTable(), hash: hash, now: 1000}
@@ -124,7 +127,7 @@ func threeServers(epoch dfs.Epoch, first dfs.ServerState) *PutMap {
 	return m
 }
 
-func (b *bench) view() View { return View{r: b.table, hash: b.hash} }
+func (b *bench) view() View { return View{Rows: b.table, Hash: b.hash} }
 
 func (b *bench) time() dfs.Time {
 	b.now++
@@ -134,7 +137,7 @@ func (b *bench) time() dfs.Time {
 // apply carries out a command as it is.
 func (b *bench) apply(c Command) Reply {
 	b.t.Helper()
-	rep, err := b.memo.apply(cmp.Or(b.through, Table(b.table)), &c, b.hash)
+	rep, err := b.memo.ApplyHashed(cmp.Or(b.through, Table(b.table)), &c, b.hash)
 	if err != nil {
 		b.t.Fatalf("%T: %v", c.Op, err)
 	}
@@ -171,7 +174,7 @@ func (b *bench) do(op Op) Reply {
 // check fails the test when the table is not sound.
 func (b *bench) check() {
 	b.t.Helper()
-	for _, p := range check(b.view()) {
+	for _, p := range query.CheckView(b.view()) {
 		b.t.Errorf("check: %s", p)
 	}
 }

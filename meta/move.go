@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // joinLevel is the level from which a move joins rows that snapshots have.
@@ -14,7 +15,7 @@ const joinLevel = 8
 // bytes that it was copied from. Anything written meanwhile stays, so the copying client needs no lease, and other
 // clients can write. No byte of the file changes, so its times and Change stay too. Copies that do not count are
 // dead bytes in their chunk.
-func (tx *tx) moveFile(f *FileCommit, in *inode) error {
+func (tx *tx) moveFile(f *FileCommit, in *row.Inode) error {
 	for i := range f.Extents {
 		e := f.Extents[i]
 		now, err := tx.v.overlapping(in, e.Off, e.End())
@@ -43,7 +44,7 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 			}
 		} else {
 			err = tx.write(in, e)
-			in.dirty = true
+			in.Dirty = true
 		}
 		if err != nil {
 			return err
@@ -54,19 +55,19 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 
 // moveInPlace replaces the parts of rows that e covers, for the snapshots that have these rows too. Each row has other
 // snapshots, so e is cut where the rows begin and end.
-func (tx *tx) moveInPlace(in *inode, rows []dfs.Extent, e dfs.Extent) error {
+func (tx *tx) moveInPlace(in *row.Inode, rows []dfs.Extent, e dfs.Extent) error {
 	for _, old := range rows {
-		row, err := tx.t.Get(tx.extentKey(in, old.Off))
+		stored, err := tx.t.Get(tx.extentKey(in, old.Off))
 		if err != nil {
 			return err
 		}
-		born, _ := cutBorn(row)
+		born, _ := row.CutBorn(stored)
 		from, to := max(old.Off, e.Off), min(old.End(), e.End())
-		for _, part := range [...]dfs.Extent{head(old, from), head(tail(e, from), to), tail(old, to)} {
+		for _, part := range [...]dfs.Extent{Head(old, from), Head(Tail(e, from), to), Tail(old, to)} {
 			if part.Len == 0 {
 				continue
 			}
-			if err := tx.keeper.put(tx.extentKey(in, part.Off), born, encodeExtent(tx.value[:0], part)); err != nil {
+			if err := tx.keeper.put(tx.extentKey(in, part.Off), born, row.EncodeExtent(tx.value[:0], part)); err != nil {
 				return err
 			}
 		}
@@ -83,10 +84,10 @@ func partsOf(list []dfs.Extent, off, end uint64) (out []dfs.Extent) {
 	at := off
 	for _, e := range list {
 		if e.Off < off && e.End() > off {
-			e = tail(e, off)
+			e = Tail(e, off)
 		}
 		if e.End() > end && e.Off < end {
-			e = head(e, end)
+			e = Head(e, end)
 		}
 		if e.Off != at {
 			return nil

@@ -1,10 +1,12 @@
-package meta
+package meta_test
 
 import (
 	"slices"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 // A moved extent counts only where no program has written since it was read, and nothing else of the file changes.
@@ -38,9 +40,9 @@ func TestMoveNeverUndoesAWrite(t *testing.T) {
 		}
 		return a
 	}
-	write(1, firstRecord, 0, FileCommit{SizeMin: n})
+	write(1, FirstRecord, 0, FileCommit{SizeMin: n})
 	was, before := extents(), attr()
-	write(2, firstRecord, 0, FileCommit{Move: true, Was: was})
+	write(2, FirstRecord, 0, FileCommit{Move: true, Was: was})
 	if got := extents(); len(got) != 1 || got[0].Chunk != testChunk(2) || attr() != before {
 		t.Fatalf("moved to %v, %+v, was %+v", got, attr(), before)
 	}
@@ -48,22 +50,22 @@ func TestMoveNeverUndoesAWrite(t *testing.T) {
 	was = extents()
 	b.do(&Commit{Files: []FileCommit{{Ino: ino, Extents: []dfs.Extent{{Off: 4096, Len: 4096, Chunk: testChunk(1), Record: 1 << 20, RecordLen: n}}}}})
 	now := extents()
-	write(3, firstRecord, 0, FileCommit{Move: true, Was: was})
+	write(3, FirstRecord, 0, FileCommit{Move: true, Was: was})
 	if got := extents(); !slices.Equal(got, now) {
 		t.Fatalf("a move has undone a write: %v, was %v", got, now)
 	}
 	// All that is there now is moved at once; of a part, that part.
-	write(4, firstRecord, 0, FileCommit{Move: true, Was: now})
+	write(4, FirstRecord, 0, FileCommit{Move: true, Was: now})
 	if got := extents(); len(got) != 1 || got[0].Chunk != testChunk(4) {
 		t.Fatalf("%v", got)
 	}
 	b.do(&SetAttr{Ino: ino, Size: new(uint64)})
 	before = attr()
-	write(5, firstRecord, 0, FileCommit{Move: true, Was: was})
+	write(5, FirstRecord, 0, FileCommit{Move: true, Was: was})
 	if got := extents(); len(got) > 0 || attr() != before {
 		t.Fatalf("a move has made bytes: %v", got)
 	}
-	if problems := Check(b.table); len(problems) > 0 {
+	if problems := query.Check(b.table); len(problems) > 0 {
 		t.Fatal(problems)
 	}
 }

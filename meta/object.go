@@ -2,13 +2,13 @@ package meta
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"strings"
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -17,89 +17,8 @@ import (
 // ObjectLevel is the level of the rows and commands of S3.
 const ObjectLevel = 11
 
-// objectMarks is what S3 adds to the row of an inode.
-type objectMarks struct {
-	digest  object.Digest // a folder has one if a client has put its key
-	long    string        // the part of a key, if that is too long for a name
-	implied bool          // a folder that goes with its last key
-	kept    bool          // a mount has made this folder or changed its rights, so it does not go with its last key
-	uploads bool          // the folder of a bucket's uploads, or one in it
-	aside   bool          // a folder that has had an object under an escaped name, because a folder had the usual one
-	outdone bool          // such an object, after a mount has put a file under the usual name
-	ordered uint64        // of a folder: the order index has all names with lower hashes
-
-	digestRow bool    // a copy, whose digest is in the row of object.DigestXattr
-	hashedIn  dfs.Ino // the folder in which a copy has a hashed name, while it lacks object.LongXattr
-}
-
-// copied returns the marks of a clone or a restored inode.
-func (m objectMarks) copied() objectMarks {
-	m.ordered, m.hashedIn = 0, 0
-	return m
-}
-
-const (
-	markImplied = 1 << iota
-	markUploads
-	markKept
-	markAside
-	markOutdone
-	markDigestRow
-	markHashedIn
-	markEnd
-)
-
-func (m *objectMarks) encode(b []byte) []byte {
-	var bits byte
-	if m.implied {
-		bits |= markImplied
-	}
-	if m.uploads {
-		bits |= markUploads
-	}
-	if m.kept {
-		bits |= markKept
-	}
-	if m.aside {
-		bits |= markAside
-	}
-	if m.outdone {
-		bits |= markOutdone
-	}
-	if m.digestRow {
-		bits |= markDigestRow
-	}
-	if m.hashedIn != 0 {
-		bits |= markHashedIn
-	}
-	if b = binary.AppendUvarint(append(b, bits), m.ordered); m.hashedIn != 0 {
-		b = binary.AppendUvarint(b, uint64(m.hashedIn))
-	}
-	return appendString(appendString(appendString(b, m.digest.ETag), m.digest.Checksum), m.long)
-}
-
-func (m *objectMarks) read(d *decoder) {
-	bits := d.Byte()
-	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.Uvarint()
-	if m.digestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
-		m.hashedIn = dfs.Ino(d.Uvarint())
-	}
-	m.digest, m.long = object.Digest{ETag: d.String(object.DigestMax), Checksum: d.String(object.DigestMax)}, d.String(object.UploadKeyMax)
-	m.aside, m.outdone = bits&markAside != 0, bits&markOutdone != 0
-	if m.kept = bits&markKept != 0; bits >= markEnd || *m == (objectMarks{}) {
-		d.Fail(errors.New("impossible marks of an object"))
-	}
-}
-
-// keepFolder is for a change of rights or attributes, which would be lost if S3 removed the folder and made it again.
-func (in *inode) keepFolder() {
-	if in.s3 != (objectMarks{}) && in.IsDir() && !in.s3.uploads {
-		in.s3.kept = true
-	}
-}
-
 // isKey reports whether a folder is an object itself.
-func (in *inode) isKey() bool { return in.Size == 0 || in.s3.digest.ETag != "" }
+func isKey(in *row.Inode) bool { return in.Size == 0 || in.S3.Digest.ETag != "" }
 
 // Scope is a bucket as a user sees it.
 type Scope struct {
@@ -142,64 +61,64 @@ type keyReader struct {
 	cred    *dfs.Cred
 	uploads bool
 	byACL   bool
-	inode   func(dfs.Ino) (*inode, error)
+	inode   func(dfs.Ino) (*row.Inode, error)
 }
 
 // may is View.may. The modes of the folders of uploads count only on mounts: a gateway keeps their users apart.
-func (r *keyReader) may(dir *inode, mask uint32) error {
-	if r.uploads && dir.s3.uploads {
+func (r *keyReader) may(dir *row.Inode, mask uint32) error {
+	if r.uploads && dir.S3.Uploads {
 		return nil
 	}
-	if r.byACL && !dir.letsOthers(mask&^mayWrite) {
+	if r.byACL && !letsOthers(dir, mask&^MayWrite) {
 		return dfs.EACCES
 	}
-	return r.v.may(dir, r.cred, mask)
+	return r.v.May(dir, r.cred, mask)
 }
 
 // letsOthers reports whether the mode gives others these rights.
-func (in *inode) letsOthers(mask uint32) bool { return in.Mode&mask == mask }
+func letsOthers(in *row.Inode, mask uint32) bool { return in.Mode&mask == mask }
 
 // named returns the inode of a name, or nil.
-func (r *keyReader) named(dir *inode, name string) (*inode, error) {
-	b, err := r.v.bucket(dir.Ino, name)
-	i := b.find(name)
+func (r *keyReader) named(dir *row.Inode, name string) (*row.Inode, error) {
+	b, err := r.v.Bucket(dir.Ino, name)
+	i := b.Find(name)
 	if err != nil || i < 0 {
 		return nil, err
 	}
-	return r.inode(b.list[i].ino)
+	return r.inode(b.List[i].Ino)
 }
 
 // standsFor reports whether an inode under a name is a part. The inode may be nil.
-func (in *inode) standsFor(name, part string) bool {
+func standsFor(in *row.Inode, name, part string) bool {
 	if in == nil {
 		return false
 	}
-	own, ok := object.PartOf(name, in.Type(), in.s3.long)
+	own, ok := object.PartOf(name, in.Type(), in.S3.Long)
 	return ok && own == part
 }
 
 // occupant is a name in a folder, and its inode.
 type occupant struct {
 	name string
-	in   *inode
+	in   *row.Inode
 }
 
 // occupants is what a folder has under the names of the last part of a key.
 type occupants struct {
 	files  []occupant // the first hides the second, which needs a mount's help to exist
-	object *inode     // the first file that is not outdone, or the folder itself; nil: none
+	object *row.Inode // the first file that is not outdone, or the folder itself; nil: none
 	free   string     // the name for a new file; empty: something is in the way
 }
 
-func (r *keyReader) occupants(dir *inode, part string) (o occupants, err error) {
+func (r *keyReader) occupants(dir *row.Inode, part string) (o occupants, err error) {
 	blocked := false
 	for _, name := range (&Spot{Key: part}).Names() {
 		in, err := r.named(dir, name)
 		switch {
 		case err != nil:
 			return o, err
-		case in.standsFor(name, part):
-			if o.files = append(o.files, occupant{name, in}); !in.s3.outdone || name == part {
+		case standsFor(in, name, part):
+			if o.files = append(o.files, occupant{name, in}); !in.S3.Outdone || name == part {
 				o.object = cmp.Or(o.object, in)
 			}
 		case in != nil:
@@ -210,7 +129,7 @@ func (r *keyReader) occupants(dir *inode, part string) (o occupants, err error) 
 			o.free = cmp.Or(o.free, name)
 		}
 	}
-	if o.object == nil && part == "" && dir.isKey() {
+	if o.object == nil && part == "" && isKey(dir) {
 		o.object = dir
 	}
 	return o, nil
@@ -232,15 +151,15 @@ type Keys struct {
 	Seen []dfs.Ino
 
 	keyReader
-	top  *inode
+	top  *row.Inode
 	slot dfs.Slot // of the snapshot; 0: none
 }
 
 // Keys opens a bucket. It fails with ENXIO if the path leads to no folder. The result is never nil.
 func (v View) Keys(s *Scope) (*Keys, error) {
 	k := &Keys{keyReader: keyReader{v: v, cred: &s.Cred, uploads: s.Uploads, byACL: s.ByACL}}
-	k.inode = func(ino dfs.Ino) (*inode, error) {
-		in, err := k.v.inode(ino)
+	k.inode = func(ino dfs.Ino) (*row.Inode, error) {
+		in, err := k.v.InodeRow(ino)
 		if k.slot == 0 || in != nil && in.IsDir() { // a folder that is closed today is closed in snapshots too
 			k.Seen = append(k.Seen, ino)
 		}
@@ -253,7 +172,7 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 			break
 		}
 		if i >= trusted {
-			err = v.may(at, k.cred, mayExec)
+			err = v.May(at, k.cred, MayExec)
 		}
 		if err == nil {
 			at, err = k.named(at, name)
@@ -274,7 +193,7 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 // enterSnapshot finds the snapshot with a name, or else the only one that differs just in case and signs. Buckets cannot have all names.
 func (k *Keys) enterSnapshot(name string) error {
 	list, err := k.v.SnapshotsOf(k.top.Area)
-	if err = cmp.Or(err, k.may(k.top, mayExec)); err != nil {
+	if err = cmp.Or(err, k.may(k.top, MayExec)); err != nil {
 		return err
 	}
 	i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name })
@@ -288,7 +207,7 @@ func (k *Keys) enterSnapshot(name string) error {
 		return dfs.ENXIO
 	}
 	k.slot = list[i].Slot()
-	if k.v, k.top, err = k.v.behind(k.Bucket.In(k.slot)); errors.Is(err, dfs.ESTALE) {
+	if k.v, k.top, err = k.v.Behind(k.Bucket.In(k.slot)); errors.Is(err, dfs.ESTALE) {
 		return dfs.ENXIO // the folder is younger
 	}
 	return err
@@ -306,9 +225,9 @@ func inBucketName(name string) string {
 // Way is the folders of a key that exist.
 type Way struct {
 	Spot
-	steps   []Entrance // from the bucket down
-	folders []*inode   // that they lead to
-	dir     *inode
+	steps   []Entrance   // from the bucket down
+	folders []*row.Inode // that they lead to
+	dir     *row.Inode
 }
 
 // Way walks towards a key.
@@ -318,17 +237,17 @@ func (k *Keys) Way(key string) (Way, error) {
 
 // Deepens reports whether the first missing folder of a spot exists by now.
 func (v View) Deepens(s Spot) (bool, error) {
-	r := keyReader{v: v, cred: &dfs.Cred{Checked: true}, inode: v.inode}
-	w, err := r.walk(&inode{Attr: dfs.Attr{Ino: s.Folder}}, s)
-	if isVerdict(err) {
+	r := keyReader{v: v, cred: &dfs.Cred{Checked: true}, inode: v.InodeRow}
+	w, err := r.walk(&row.Inode{Attr: dfs.Attr{Ino: s.Folder}}, s)
+	if IsVerdict(err) {
 		err = nil
 	}
 	return w.Folder != s.Folder, err
 }
 
-func (r *keyReader) walk(dir *inode, from Spot) (Way, error) {
+func (r *keyReader) walk(dir *row.Inode, from Spot) (Way, error) {
 	for w := (Way{Spot: from, dir: dir}); ; {
-		if err := r.may(w.dir, mayExec); err != nil || !w.Deep() {
+		if err := r.may(w.dir, MayExec); err != nil || !w.Deep() {
 			return w, err
 		}
 		part, rest := object.Cut(w.Key)
@@ -337,7 +256,7 @@ func (r *keyReader) walk(dir *inode, from Spot) (Way, error) {
 			name, rest = object.UploadsName, w.Key
 		}
 		in, err := r.named(w.dir, name)
-		if err != nil || in == nil || !in.IsDir() || !w.Unmade && !in.standsFor(name, part) {
+		if err != nil || in == nil || !in.IsDir() || !w.Unmade && !standsFor(in, name, part) {
 			return w, err
 		}
 		w.steps, w.folders = append(w.steps, Entrance{Folder: w.Folder, Name: name, Ino: in.Ino}), append(w.folders, in)
@@ -349,7 +268,7 @@ func (r *keyReader) walk(dir *inode, from Spot) (Way, error) {
 func (w *Way) Emptied(keys int) (list []Entrance) {
 	for i, dir := range slices.Backward(w.folders) {
 		own := dir == w.dir && w.Key == ""
-		if dir.Size > 2*uint64(keys) || !dir.s3.implied && !own && (keys == 1 || dir.s3.digest.ETag == "") {
+		if dir.Size > 2*uint64(keys) || !dir.S3.Implied && !own && (keys == 1 || dir.S3.Digest.ETag == "") {
 			break
 		}
 		list = append(list, w.steps[i])
@@ -360,7 +279,7 @@ func (w *Way) Emptied(keys int) (list []Entrance) {
 // IsPrivateTo reports whether a gateway has made the folders of an upload for this user. The owner of the bucket can put
 // other folders in their place.
 func (w *Way) IsPrivateTo(uid uint32) bool {
-	return len(w.folders) == 0 || !slices.ContainsFunc(w.folders[1:], func(dir *inode) bool { return dir.UID != uid || !dir.s3.uploads })
+	return len(w.folders) == 0 || !slices.ContainsFunc(w.folders[1:], func(dir *row.Inode) bool { return dir.UID != uid || !dir.S3.Uploads })
 }
 
 // Deepest returns the last folder on the way that has one of these paths, or 0. from is the path of the bucket.
@@ -394,10 +313,10 @@ func (k *Keys) Find(key string, extents int) (o Object, err error) {
 	if err != nil || in == nil {
 		return o, orVerdict(err, dfs.ENOENT)
 	}
-	if err := k.v.may(in, k.cred, mayRead); err != nil {
+	if err := k.v.May(in, k.cred, MayRead); err != nil {
 		return o, err
 	}
-	o.Closed = !in.letsOthers(mayRead) || slices.ContainsFunc(append(w.folders, k.top), func(dir *inode) bool { return !dir.letsOthers(mayExec) })
+	o.Closed = !letsOthers(in, MayRead) || slices.ContainsFunc(append(w.folders, k.top), func(dir *row.Inode) bool { return !letsOthers(dir, MayExec) })
 	if o.Digest, err = k.digest(in); err != nil {
 		return o, err
 	}
@@ -411,13 +330,13 @@ func (k *Keys) Find(key string, extents int) (o Object, err error) {
 }
 
 // objectXattrs reads the extended attributes of S3, as far as one object may have them.
-func (v View) objectXattrs(in *inode) (list []object.Xattr, err error) {
+func (v View) objectXattrs(in *row.Inode) (list []object.Xattr, err error) {
 	if in.XattrBytes == 0 {
 		return nil, nil
 	}
-	from, left := xattrKey(in.Ino, object.XattrPrefix), object.XattrBytes
-	err = v.r.Scan(from, xattrKey(in.Ino, object.XattrPrefix+"\xff"), func(k, b []byte) (bool, error) {
-		value, err := decodeXattr(b)
+	from, left := row.XattrKey(in.Ino, object.XattrPrefix), object.XattrBytes
+	err = v.Rows.Scan(from, row.XattrKey(in.Ino, object.XattrPrefix+"\xff"), func(k, b []byte) (bool, error) {
+		value, err := row.DecodeXattr(b)
 		if left -= len(value); left >= 0 && len(k) > len(from) {
 			list = append(list, object.Xattr{Name: string(k[len(from):]), Value: string(value)})
 		}

@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -20,53 +21,27 @@ var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.Xat
 // grantsXattr is the ACL of an object. Any edit removes it, so that no later digest can make other data public.
 const grantsXattr = object.XattrPrefix + "acl"
 
-// markFlags follow from the marks, so no row has them.
-const markFlags = dfs.FlagObject | dfs.FlagAside
-
-func (m *objectMarks) flags() (flags uint32) {
-	if m.digest.ETag != "" || m.long != "" || m.outdone {
-		flags = dfs.FlagObject
-	}
-	if m.aside || m.outdone {
-		flags |= dfs.FlagAside
-	}
-	return flags
-}
-
-// mark returns the value of an attribute that the inode itself has; else it is empty.
-func (in *inode) mark(name string) string {
-	switch {
-	case name == object.DigestXattr:
-		return in.s3.digest.For(&in.Attr)
-	case name == object.LongXattr:
-		return in.s3.long
-	case name == object.ReplacedXattr && in.s3.outdone:
-		return "1"
-	}
-	return ""
-}
-
 // hasMark reports whether a command finds such an attribute.
-func (tx *tx) hasMark(in *inode, name string) bool {
-	return tx.memo.level >= TrustLevel && in.mark(name) != ""
+func (tx *tx) hasMark(in *row.Inode, name string) bool {
+	return tx.memo.level >= TrustLevel && in.Mark(name) != ""
 }
 
 // storedXattr returns the value in the row of an attribute; empty if there is none.
-func (v View) storedXattr(in *inode, name string) (string, error) {
+func (v View) storedXattr(in *row.Inode, name string) (string, error) {
 	if in.XattrBytes == 0 {
 		return "", nil
 	}
-	b, err := v.r.Get(xattrKey(in.Ino, name))
+	b, err := v.Rows.Get(row.XattrKey(in.Ino, name))
 	if b != nil {
-		b, err = decodeXattr(b)
+		b, err = row.DecodeXattr(b)
 	}
 	return string(b), err
 }
 
 // digest returns the digest of an object, or of a copy of one.
-func (r *keyReader) digest(in *inode) (object.Digest, error) {
-	if in.s3.digest.ETag != "" || !in.IsFile() || r.uploads {
-		return in.s3.digest, nil
+func (r *keyReader) digest(in *row.Inode) (object.Digest, error) {
+	if in.S3.Digest.ETag != "" || !in.IsFile() || r.uploads {
+		return in.S3.Digest, nil
 	}
 	value, err := r.v.storedXattr(in, object.DigestXattr)
 	if value == "" {
@@ -81,56 +56,56 @@ func (r *keyReader) digest(in *inode) (object.Digest, error) {
 }
 
 // setMark follows a change of an extended attribute. A removed one has no value.
-func (tx *tx) setMark(in *inode, name, value string) error {
+func (tx *tx) setMark(in *row.Inode, name, value string) error {
 	switch {
 	case tx.memo.level < TrustLevel:
 	case name == object.DigestXattr && in.IsDir():
-		in.s3.digest = object.DigestOf(value, &in.Attr)
-		in.keepFolder()
+		in.S3.Digest = object.DigestOf(value, &in.Attr)
+		in.KeepFolder()
 	case name == object.DigestXattr:
-		in.s3.digest, in.s3.digestRow = object.Digest{}, value != ""
+		in.S3.Digest, in.S3.DigestRow = object.Digest{}, value != ""
 	case name == object.ReplacedXattr:
-		in.s3.outdone = value != "" && in.IsFile()
-	case name == object.LongXattr && in.s3.hashedIn != 0:
-		b, err := tx.v.bucket(in.s3.hashedIn, object.Escaped(value))
-		if i := b.find(object.Escaped(value)); i >= 0 && b.list[i].ino == in.Ino {
-			err = tx.reorder(b, b.list[i], true)
+		in.S3.Outdone = value != "" && in.IsFile()
+	case name == object.LongXattr && in.S3.HashedIn != 0:
+		b, err := tx.v.Bucket(in.S3.HashedIn, object.Escaped(value))
+		if i := b.Find(object.Escaped(value)); i >= 0 && b.List[i].Ino == in.Ino {
+			err = tx.reorder(b, b.List[i], true)
 		}
-		return failureOf(err)
+		return FailureOf(err)
 	}
 	return nil
 }
 
 // dropDataXattrs removes what described the data of an object. cp -a would leave it, and bring a digest that makes it count.
-func (tx *tx) dropDataXattrs(in *inode, names ...string) (err error) {
+func (tx *tx) dropDataXattrs(in *row.Inode, names ...string) (err error) {
 	for i := 0; err == nil && i < len(names) && tx.memo.level >= TrustLevel; i++ {
 		name, value := names[i], ""
 		if value, err = tx.v.storedXattr(in, name); value != "" {
 			in.XattrBytes -= uint32(len(name)) + 1
-			err = tx.t.Delete(xattrKey(in.Ino, name))
+			err = tx.t.Delete(row.XattrKey(in.Ino, name))
 		}
 	}
 	return err
 }
 
 // noteEscaped follows a new entry whose name stands for another part of a key.
-func (tx *tx) noteEscaped(dir *inode, e dentry) error {
-	if tx.memo.level < TrustLevel || !object.IsEscaped(e.name) {
+func (tx *tx) noteEscaped(dir *row.Inode, e row.Dentry) error {
+	if tx.memo.level < TrustLevel || !object.IsEscaped(e.Name) {
 		return nil
 	}
-	in, err := tx.inode(e.ino)
+	in, err := tx.inode(e.Ino)
 	if in == nil {
-		return failureOf(err)
+		return FailureOf(err)
 	}
-	if object.IsHashed(e.name) && in.s3.long == "" && (in.IsDir() || in.Nlink == 1) { // the index of another folder would lack the part
+	if object.IsHashed(e.Name) && in.S3.Long == "" && (in.IsDir() || in.Nlink == 1) { // the index of another folder would lack the part
 		var part string
 		part, err = tx.v.storedXattr(in, object.LongXattr)
-		if in.s3.hashedIn, in.dirty = dir.Ino, true; object.IsLongPart(part, in.IsDir()) && object.Escaped(part) == e.name {
-			in.s3.long, in.s3.hashedIn = part, 0
+		if in.S3.HashedIn, in.Dirty = dir.Ino, true; object.IsLongPart(part, in.IsDir()) && object.Escaped(part) == e.Name {
+			in.S3.Long, in.S3.HashedIn = part, 0
 		}
 	}
-	if part, ok := object.PartOf(e.name, e.mode, in.s3.long); ok && object.Name(part) != e.name {
-		dir.s3.aside, dir.dirty = true, true
+	if part, ok := object.PartOf(e.Name, e.Mode, in.S3.Long); ok && object.Name(part) != e.Name {
+		dir.S3.Aside, dir.Dirty = true, true
 	}
 	return err
 }
@@ -138,20 +113,20 @@ func (tx *tx) noteEscaped(dir *inode, e dentry) error {
 // followDigests treats the digest of a copy as that of its original: touch(1) keeps it, and a write ends it for good.
 func (tx *tx) followDigests() error {
 	for _, in := range tx.inodes {
-		if in.edited && in.dirty && in.s3.digest.ETag == "" {
+		if in.Edited && in.Dirty && in.S3.Digest.ETag == "" {
 			if err := tx.dropDataXattrs(in, grantsXattr); err != nil {
 				return err
 			}
 		}
-		if !in.dirty || !in.s3.digestRow {
+		if !in.Dirty || !in.S3.DigestRow {
 			continue
 		}
-		before, err := tx.v.inode(in.Ino)
+		before, err := tx.v.InodeRow(in.Ino)
 		value, rowErr := tx.v.storedXattr(in, object.DigestXattr)
 		if err = cmp.Or(err, rowErr); err == nil && before != nil && before.Mtime != in.Mtime {
 			if d := object.DigestOf(value, &before.Attr); d.ETag != "" {
 				if in.Written != before.Written {
-					d, in.s3.digestRow, err = object.Digest{}, false, tx.dropDataXattrs(in, grantsXattr)
+					d, in.S3.DigestRow, err = object.Digest{}, false, tx.dropDataXattrs(in, grantsXattr)
 				}
 				err = cmp.Or(err, tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr))))
 			}
@@ -166,13 +141,13 @@ func (tx *tx) followDigests() error {
 // CheckReplaced refuses the removal of a name unless it is a replaced object that a sticky folder leaves to the user.
 // A file whose bytes are not from S3 never counts.
 func (v View) CheckReplaced(folder dfs.Ino, name string, uid uint32) error {
-	r := keyReader{v: v, inode: v.inode}
-	dir, err := v.stale(folder)
+	r := keyReader{v: v, inode: v.InodeRow}
+	dir, err := v.ExistingInode(folder)
 	if err != nil {
 		return err
 	}
 	old, err := r.named(dir, name)
-	if old == nil || !old.s3.outdone || access.Sticks(&dir.Attr, &old.Attr, &dfs.Cred{UID: uid}) {
+	if old == nil || !old.S3.Outdone || access.Sticks(&dir.Attr, &old.Attr, &dfs.Cred{UID: uid}) {
 		return orVerdict(err, dfs.ENOENT)
 	}
 	if d, err := r.digest(old); d.ETag == "" {

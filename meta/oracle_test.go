@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"bytes"
@@ -12,6 +12,8 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	. "dfs/meta"
+	"dfs/meta/row"
 	"dfs/test/model"
 )
 
@@ -39,13 +41,15 @@ type oracle struct {
 
 func TestAgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		o := &oracle{bench: newBenchHash(rt, weakHash), rt: rt, last: make(map[dfs.Ino]dfs.Attr), chunk: 1, end: firstRecord}
+		o := &oracle{bench: newBenchHash(rt, weakHash), rt: rt, last: make(map[dfs.Ino]dfs.Attr), chunk: 1, end: FirstRecord}
 		root, err := o.view().GetAttr(dfs.RootIno)
 		if err != nil {
 			rt.Fatalf("root: %v", err)
 		}
 		o.model = model.New(root.Btime)
-		o.model.Granted = func(ino dfs.Ino) bool { return ino >= dfs.FirstIno && ino < dfs.FirstIno+inodesFirst+inodesGrant }
+		o.model.Granted = func(ino dfs.Ino) bool {
+			return ino >= dfs.FirstIno && ino < dfs.FirstIno+row.InodesFirst+row.InodesGrant
+		}
 		o.fresh = dfs.FirstIno
 		// Every user may write in the root, so that not only root succeeds.
 		mode := uint32(0o777)
@@ -148,9 +152,9 @@ func (o *oracle) run(rt *rapid.T, op Op) Reply {
 	o.seq++
 	c := Command{Session: o.session, Seq: o.seq, Acked: o.seq - min(o.seq, 2), Time: now, Cred: o.cred, Op: op}
 	o.replay = append(o.replay, c)
-	before := o.table.dumpBut(kindReply, kindTally)
+	before := o.table.dumpBut(row.KindReply, row.KindTally)
 	rep := o.apply(c)
-	if rep.Errno != dfs.OK && !bytes.Equal(before, o.table.dumpBut(kindReply, kindTally)) {
+	if rep.Errno != dfs.OK && !bytes.Equal(before, o.table.dumpBut(row.KindReply, row.KindTally)) {
 		rt.Fatalf("%T was refused with %v and changed the table", op, rep.Errno)
 	}
 	return rep
@@ -415,8 +419,8 @@ func (o *oracle) commit(rt *rapid.T) {
 		rt.Fatalf("commit: %+v", rep)
 	}
 	if sealed {
-		o.chunk, o.end = o.chunk+1, firstRecord
-		if o.chunk > chunksGrant {
+		o.chunk, o.end = o.chunk+1, FirstRecord
+		if o.chunk > row.ChunksGrant {
 			o.do(&GrantIDs{Chunks: true})
 		}
 	}
@@ -572,7 +576,7 @@ func (o *oracle) compareListing(rt *rapid.T, what string, n *model.Node) {
 			rt.Fatalf("%s: listing: %+v, %v", what, l, err)
 		}
 		for _, e := range l.Entries {
-			if _, twice := got[e.Name]; twice || e.Cookie <= cookie || e.Cookie < cookieMin {
+			if _, twice := got[e.Name]; twice || e.Cookie <= cookie || e.Cookie < row.CookieMin {
 				rt.Fatalf("%s: entry %+v after cookie %d", what, e, cookie)
 			}
 			got[e.Name], cookie = e.Ino, e.Cookie

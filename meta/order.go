@@ -1,13 +1,12 @@
 package meta
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -25,113 +24,99 @@ type Order struct{ Folder dfs.Ino }
 
 func (o *Order) apply(tx *tx) (Reply, error) {
 	dir, err := tx.dir(o.Folder)
-	if err = cmp.Or(err, tx.needOwn()); err != nil || dir.s3.ordered == orderDone {
+	if err = cmp.Or(err, tx.needOwn()); err != nil || dir.S3.Ordered == orderDone {
 		return Reply{}, err
 	}
-	var names []dentry
-	from := key2(kindDentry, uint64(dir.Ino), dir.s3.ordered)
-	dir.s3.ordered, dir.dirty, dir.inPlace = orderDone, true, true
-	err = tx.t.Scan(from, after(kindDentry, uint64(dir.Ino)), func(k, b []byte) (bool, error) {
+	var names []row.Dentry
+	from := row.Key2(row.KindDentry, uint64(dir.Ino), dir.S3.Ordered)
+	dir.S3.Ordered, dir.Dirty, dir.InPlace = orderDone, true, true
+	err = tx.t.Scan(from, row.After(row.KindDentry, uint64(dir.Ino)), func(k, b []byte) (bool, error) {
 		if len(names) >= orderStep {
-			dir.s3.ordered = number(k, 1)
+			dir.S3.Ordered = row.Number(k, 1)
 			return false, nil
 		}
-		list, err := decodeDentries(b)
+		list, err := row.DecodeDentries(b)
 		names = append(names, list...)
 		return true, err
 	})
 	for _, e := range names {
 		err = cmp.Or(err, tx.setOrder(dir.Ino, e, true))
 	}
-	return Reply{More: dir.s3.ordered != orderDone}, err
+	return Reply{More: dir.S3.Ordered != orderDone}, err
 }
 
 // reorder follows a change of an entry, for S3. The command has read the folder.
-func (tx *tx) reorder(b *bucket, e dentry, there bool) error {
+func (tx *tx) reorder(b *bucket, e row.Dentry, there bool) error {
 	if tx.memo.level < ObjectLevel {
 		return nil
 	}
-	dir, err := tx.inode(dfs.Ino(number(b.key[:], 0)))
+	dir, err := tx.inode(dfs.Ino(row.Number(b.key[:], 0)))
 	if dir != nil && there {
 		err = cmp.Or(tx.noteEscaped(dir, e), tx.outdo(dir, e))
 	}
-	if err != nil || dir == nil || number(b.key[:], 1) >= dir.s3.ordered {
+	if err != nil || dir == nil || row.Number(b.key[:], 1) >= dir.S3.Ordered {
 		return err
 	}
 	return tx.setOrder(dir.Ino, e, there)
 }
 
-func (tx *tx) setOrder(dir dfs.Ino, e dentry, there bool) error {
-	c, ok, err := childOf(e, tx.inode)
+func (tx *tx) setOrder(dir dfs.Ino, e row.Dentry, there bool) error {
+	c, ok, err := ChildOf(e, tx.inode)
 	switch {
 	case !ok:
 		return err
 	case there:
-		return tx.t.Set(c.key(dir), encodeNumber(nil, uint64(e.ino)))
+		return tx.t.Set(c.Key(dir), row.EncodeNumber(nil, uint64(e.Ino)))
 	}
-	return tx.t.Delete(c.key(dir))
+	return tx.t.Delete(c.Key(dir))
 }
 
-// child is an entry as a part of keys.
-type child struct {
-	part    string
-	escaped byte // 1: its name is not the part, so it comes after a file with that name
-	ino     dfs.Ino
-}
-
-func childOf(e dentry, read func(dfs.Ino) (*inode, error)) (c child, ok bool, err error) {
+// ChildOf returns an entry as a part of S3 keys. ok is false if no key leads through it.
+func ChildOf(e row.Dentry, read func(dfs.Ino) (*row.Inode, error)) (c row.Child, ok bool, err error) {
 	long := ""
-	if object.IsHashed(e.name) {
-		in, err := read(e.ino)
+	if object.IsHashed(e.Name) {
+		in, err := read(e.Ino)
 		if err != nil || in == nil {
 			return c, false, err
 		}
-		long = in.s3.long
+		long = in.S3.Long
 	}
-	if c.ino = e.ino; object.IsEscaped(e.name) {
-		c.escaped = 1
+	if c.Ino = e.Ino; object.IsEscaped(e.Name) {
+		c.Escaped = 1
 	}
-	c.part, ok = object.PartOf(e.name, e.mode, long)
+	c.Part, ok = object.PartOf(e.Name, e.Mode, long)
 	return c, ok, nil
 }
 
-func (c child) key(dir dfs.Ino) []byte {
-	return append(append(key1(kindOrder, uint64(dir)), c.part...), 0, c.escaped)
-}
-
-func decodeChild(k, b []byte) (child, error) {
-	if len(k) < 11 {
-		return child{}, errors.New("meta: a row of an order index has an impossible key")
-	}
-	ino, err := decodeNumber("order", b)
-	return child{string(k[9 : len(k)-2]), k[len(k)-1], dfs.Ino(ino)}, err
-}
-
 // indexed reports whether the view has a whole order index of a folder.
-func (v View) indexed(dir *inode) bool { return dir.s3.ordered == orderDone && v.snapshot == 0 }
+func (v View) indexed(dir *row.Inode) bool {
+	return dir.S3.Ordered == orderDone && v.SnapshotNumber == 0
+}
 
 // children returns the next children of a folder in order, from a part on. It tries to return so many.
-func (v View) children(dir *inode, from string, wanted int) (list []child, more bool, err error) {
+func (v View) children(dir *row.Inode, from string, wanted int) (list []row.Child, more bool, err error) {
 	ino := uint64(dir.Ino)
 	if v.indexed(dir) {
-		err = v.r.Scan(append(key1(kindOrder, ino), from...), after(kindOrder, ino), func(k, b []byte) (bool, error) {
-			c, err := decodeChild(k, b)
+		err = v.Rows.Scan(append(row.Key1(row.KindOrder, ino), from...), row.After(row.KindOrder, ino), func(k, b []byte) (bool, error) {
+			c, err := row.DecodeChild(k, b)
 			list = append(list, c)
 			return len(list) < wanted, err
 		})
 		return list, len(list) == wanted, err
 	}
 	keepFirst := func() {
-		slices.SortFunc(list, func(a, b child) int { return cmp.Or(strings.Compare(a.part, b.part), int(a.escaped)-int(b.escaped)) })
+		slices.SortFunc(list, func(a, b row.Child) int {
+			return cmp.Or(strings.Compare(a.Part, b.Part), int(a.Escaped)-int(b.Escaped))
+		})
 		if len(list) > sortedMax {
 			list, more = list[:sortedMax], true
 		}
 	}
-	err = v.r.Scan(key1(kindDentry, ino), after(kindDentry, ino), func(_, b []byte) (bool, error) {
-		entries, err := decodeDentries(b)
+	err = v.Rows.Scan(row.Key1(row.KindDentry, ino), row.After(row.KindDentry, ino), func(_, b []byte) (bool, error) {
+		entries, err := row.DecodeDentries(b)
 		for _, e := range entries {
-			c, ok, readErr := childOf(e, v.inode)
-			if err = cmp.Or(err, readErr); ok && c.part >= from && (!more || c.part <= list[sortedMax-1].part) {
+			c, ok, readErr := ChildOf(e, v.InodeRow)
+			if err = cmp.Or(err, readErr); ok && c.Part >= from && (!more || c.Part <= list[sortedMax-1].Part) {
 				list = append(list, c)
 			}
 		}
@@ -142,43 +127,4 @@ func (v View) children(dir *inode, from string, wanted int) (list []child, more 
 	})
 	keepFirst()
 	return list, more, err
-}
-
-// checkOrder looks for the row of each name that the order index of a folder must have.
-func (c *checker) checkOrder(dir *inode) error {
-	ino := uint64(dir.Ino)
-	return c.v.r.Scan(key1(kindDentry, ino), key2(kindDentry, ino, dir.s3.ordered), func(_, b []byte) (bool, error) {
-		entries, _ := decodeDentries(b) // readDentries reports it
-		for _, e := range entries {
-			if x, ok, _ := childOf(e, c.v.inode); ok {
-				if row, err := c.v.r.Get(x.key(dir.Ino)); err != nil || !bytes.Equal(row, encodeNumber(nil, uint64(e.ino))) {
-					c.ino(dir.Ino, "lacks %q in its order index", e.name)
-					return false, err
-				}
-			}
-		}
-		return true, nil
-	})
-}
-
-// readOrder looks for the name of each row of the order indexes.
-func (c *checker) readOrder() {
-	err := c.v.r.Scan(key0(kindOrder), key0(kindOrder+1), func(k, row []byte) (bool, error) {
-		x, err := decodeChild(k, row)
-		if err != nil {
-			return false, err
-		}
-		dir, name := dfs.Ino(number(k, 0)), object.Name(x.part)
-		if x.escaped != 0 {
-			name = object.Escaped(x.part)
-		}
-		b, err := c.v.bucket(dir, name)
-		if i := b.find(name); i < 0 || b.list[i].ino != x.ino {
-			c.ino(dir, "has %q only in its order index", name)
-		}
-		return len(c.problems) < ProblemsMax, err
-	})
-	if err != nil {
-		c.other("reading the order indexes: %v", err)
-	}
 }

@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // ownBytes returns the bytes of an old extent that its file had neither before nor after. Below ExactLevel, one overwritten
 // page made a whole extent old, and the rest of it lives on in other rows.
@@ -10,7 +13,7 @@ func (v View) ownBytes(body uint64, e dfs.Extent, born, last uint64) (uint64, er
 	}
 	own := []dfs.Extent{e}
 	for _, n := range [...]uint64{born, last + 1} {
-		others, err := v.asOf(n).overlapping(&inode{body: dfs.Ino(body)}, e.Off, e.End())
+		others, err := v.asOf(n).overlapping(&row.Inode{Body: dfs.Ino(body)}, e.Off, e.End())
 		if err != nil {
 			return 0, err
 		}
@@ -32,11 +35,11 @@ func (v View) exact(snapshot uint64) (bool, error) {
 	if level, _, err := v.Level(); err != nil || level < ExactLevel {
 		return false, err
 	}
-	b, err := v.r.Get(areaKey(tableReady, 0))
+	b, err := v.Rows.Get(row.AreaKey(row.TableReady, 0))
 	if err != nil || b == nil {
 		return true, err
 	}
-	earlier, err := decodeNumber("ready", b)
+	earlier, err := row.DecodeNumber("ready", b)
 	return snapshot > earlier, err
 }
 
@@ -44,10 +47,10 @@ func (v View) exact(snapshot uint64) (bool, error) {
 func without(list []dfs.Extent, o dfs.Extent) (rest []dfs.Extent) {
 	for _, e := range list {
 		if o.Off > e.Off {
-			rest = append(rest, head(e, min(e.End(), o.Off)))
+			rest = append(rest, Head(e, min(e.End(), o.Off)))
 		}
 		if o.End() < e.End() {
-			rest = append(rest, tail(e, max(e.Off, o.End())))
+			rest = append(rest, Tail(e, max(e.Off, o.End())))
 		}
 	}
 	return rest

@@ -4,37 +4,38 @@ import (
 	"cmp"
 	"strings"
 
-	"dfs/internal/access"
-
 	"dfs"
+	"dfs/internal/access"
+	"dfs/meta/row"
 )
 
 // What a caller wants to do with an inode, as in access(2).
 const (
-	mayExec  = access.Exec
-	mayWrite = access.Write
-	mayRead  = access.Read
+	MayExec  = access.Exec
+	MayWrite = access.Write
+	MayRead  = access.Read
 )
 
+// Bits of a mode.
 const (
 	modeSetuid = 0o4000
 	modeSetgid = 0o2000
-	modeSticky = 0o1000
-	modePerm   = 0o7777
+	ModeSticky = 0o1000
+	ModePerm   = 0o7777
 	modeGroupX = 0o0010
 )
-
-func inGroup(cred *dfs.Cred, gid uint32) bool {
-	return access.InGroup(cred, gid)
-}
 
 // root reports whether the caller has Linux's CAP_DAC_OVERRIDE, CAP_FOWNER,
 // CAP_CHOWN and CAP_FSETID: in dfs that is user 0.
 func root(cred *dfs.Cred) bool { return cred.UID == 0 }
 
-// may checks the permission bits and the access ACL. Nobody may write to an immutable inode.
-func (v View) may(in *inode, cred *dfs.Cred, mask uint32) error {
-	if mask&mayWrite != 0 && v.mayChange(in, access.Adds) != nil {
+func inGroup(cred *dfs.Cred, gid uint32) bool {
+	return access.InGroup(cred, gid)
+}
+
+// May checks the permission bits and the access ACL. Nobody may write to an immutable inode.
+func (v View) May(in *row.Inode, cred *dfs.Cred, mask uint32) error {
+	if mask&MayWrite != 0 && v.mayChange(in, access.Adds) != nil {
 		return dfs.EPERM
 	}
 	if cred.Checked {
@@ -50,22 +51,22 @@ func (v View) may(in *inode, cred *dfs.Cred, mask uint32) error {
 	var list []byte
 	if access.NeedsACL(&in.Attr, cred) {
 		var err error
-		if list, err = v.aclBytes(in, dfs.XattrAccessACL); err != nil {
+		if list, err = v.ACLBytes(in, dfs.XattrAccessACL); err != nil {
 			return err
 		}
 	}
 	return access.May(&in.Attr, list, cred, mask)
 }
 
-// owns reports whether the caller may do what only the owner and root may.
-func (in *inode) owns(cred *dfs.Cred) bool {
+// Owns reports whether the caller may do what only the owner and root may.
+func Owns(in *row.Inode, cred *dfs.Cred) bool {
 	return cred.Checked || root(cred) || cred.UID == in.UID
 }
 
 // mayRemove checks whether the caller may remove a name of victim from dir, as Linux's may_delete does before it
 // looks at the types.
-func (v View) mayRemove(cred *dfs.Cred, dir, victim *inode) error {
-	if err := v.may(dir, cred, mayWrite|mayExec); err != nil {
+func (v View) mayRemove(cred *dfs.Cred, dir, victim *row.Inode) error {
+	if err := v.May(dir, cred, MayWrite|MayExec); err != nil {
 		return err
 	}
 	if !cred.Checked && access.Sticks(&dir.Attr, &victim.Attr, cred) {
@@ -74,7 +75,7 @@ func (v View) mayRemove(cred *dfs.Cred, dir, victim *inode) error {
 	return cmp.Or(v.mayChange(dir, access.Alters), v.mayChange(victim, access.Alters))
 }
 
-func checkDir(in *inode) error {
+func checkDir(in *row.Inode) error {
 	switch {
 	case in == nil:
 		return dfs.ENOENT // removed, and reaped by now

@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // apply checks the owner even if the caller's kernel has checked permissions, because no system call does this.
 func (o *SetPolicy) apply(tx *tx) (Reply, error) {
@@ -15,13 +18,13 @@ func (o *SetPolicy) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.EPERM
 	}
 	if in.IsDir() {
-		above, err := tx.v.inode(in.parent)
+		above, err := tx.v.InodeRow(in.Parent)
 		if err != nil {
 			return Reply{}, err
 		}
 		// A folder that changes to its parent's policy follows it again.
 		if tx.ownPolicy(in, above == nil || above.Layout != o.Layout || in.Layout == o.Layout) && in.Layout == o.Layout {
-			in.Change, in.dirty = in.Change+1, true
+			in.Change, in.Dirty = in.Change+1, true
 		}
 	}
 	if in.Layout == o.Layout {
@@ -30,7 +33,7 @@ func (o *SetPolicy) apply(tx *tx) (Reply, error) {
 	in.Layout = o.Layout
 	if o.KeepTimes {
 		in.Change++
-		in.dirty = true
+		in.Dirty = true
 	} else {
 		tx.change(in)
 	}
@@ -38,7 +41,7 @@ func (o *SetPolicy) apply(tx *tx) (Reply, error) {
 }
 
 // ownPolicy sets or clears dfs.FlagOwnPolicy, and reports whether that is a change.
-func (tx *tx) ownPolicy(dir *inode, own bool) bool {
+func (tx *tx) ownPolicy(dir *row.Inode, own bool) bool {
 	changes := tx.memo.level >= TrustLevel && own != (dir.Flags&dfs.FlagOwnPolicy != 0)
 	if changes {
 		dir.Flags ^= dfs.FlagOwnPolicy
@@ -48,5 +51,5 @@ func (tx *tx) ownPolicy(dir *inode, own bool) bool {
 
 // useLayout notes that the layout needs homes for its placement groups.
 func (tx *tx) useLayout(l dfs.Layout) error {
-	return tx.t.Set(key1(kindLayout, uint64(l)), markerRow)
+	return tx.t.Set(row.Key1(row.KindLayout, uint64(l)), row.Marker)
 }

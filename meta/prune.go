@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file removes the tree of a job: one that a user wants removed, or a clone that was stopped.
@@ -23,23 +24,23 @@ func (tx *tx) detach(j *TreeJob) error {
 		return nil
 	}
 	j.State, j.Done.Files = JobDone, 1
-	return tx.dropForGood(j.ended(tx.c.Time), v.in, v.dir, j.Name)
+	return tx.dropForGood(j.EndAt(tx.c.Time), v.in, v.dir, j.Name)
 }
 
 // dropForGood is dropLink past the trash. Only a folder whose own trash has entries goes there, so that they can be found.
-func (tx *tx) dropForGood(j *TreeJob, in, dir *inode, name string) error {
-	if in.IsDir() && tx.memo.rules&dfs.RuleTrash != 0 {
+func (tx *tx) dropForGood(j *TreeJob, in, dir *row.Inode, name string) error {
+	if in.IsDir() && tx.memo.Rules&dfs.RuleTrash != 0 {
 		if needed, err := tx.v.hasTrash(in.Ino); err != nil || needed {
 			return cmp.Or(err, tx.dropLink(in, dir, name))
 		}
 	}
 	in.DropLink(tx.c.Time)
-	in.dirty, in.inPlace = true, j.Inodes().Contains(uint64(in.Ino))
+	in.Dirty, in.InPlace = true, j.Inodes().Contains(uint64(in.Ino))
 	if in.Nlink > 0 {
 		return nil
 	}
-	if !in.inPlace { // no snapshot keeps a part of an unfinished clone
-		in.lastIn = tx.memo.newest()
+	if !in.InPlace { // no snapshot keeps a part of an unfinished clone
+		in.LastIn = tx.memo.Newest()
 	}
 	tx.uncountKept(in)
 	return cmp.Or(tx.markHiding(in), tx.noteRemoval(in, dir, name), tx.orphan(in.Ino))
@@ -70,7 +71,7 @@ func (o *Prune) apply(tx *tx) (Reply, error) {
 		switch err := tx.prune(j, e, inside); {
 		case err == nil:
 			rep.Copied++
-		case !isVerdict(err):
+		case !IsVerdict(err):
 			return Reply{}, err
 		case err != dfs.ENOENT:
 			rep.Skipped = append(rep.Skipped, e.Ino)
@@ -90,10 +91,10 @@ func (tx *tx) prune(j *TreeJob, e Entrance, inside map[dfs.Ino]bool) error {
 		return orVerdict(err, dfs.ENOENT)
 	}
 	if !inside[e.Folder] { // a program that works in the tree may have moved the folder out
-		if is, err := tx.isAbove(&inode{Attr: dfs.Attr{Ino: j.Top}}, v.dir); err != nil || !is {
+		if is, err := tx.isAbove(&row.Inode{Attr: dfs.Attr{Ino: j.Top}}, v.dir); err != nil || !is {
 			return orVerdict(err, dfs.ENOENT)
 		}
-		if err := tx.v.may(v.dir, &tx.c.Cred, mayRead); err != nil {
+		if err := tx.v.May(v.dir, &tx.c.Cred, MayRead); err != nil {
 			return err
 		}
 		inside[e.Folder] = true
@@ -101,8 +102,8 @@ func (tx *tx) prune(j *TreeJob, e Entrance, inside map[dfs.Ino]bool) error {
 	if v.in.IsDir() && v.in.Size > 0 {
 		return dfs.ENOTEMPTY
 	}
-	if own := j.Inodes(); own.Contains(uint64(e.Folder)) && own.Contains(uint64(e.Ino)) && len(v.b.list) == 1 {
-		v.dir.inPlace, err = true, tx.plain().Delete(v.b.key[:])
+	if own := j.Inodes(); own.Contains(uint64(e.Folder)) && own.Contains(uint64(e.Ino)) && len(v.b.List) == 1 {
+		v.dir.InPlace, err = true, tx.plain().Delete(v.b.key[:])
 	} else {
 		err = tx.removeName(v.b, v.i)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -38,9 +39,9 @@ type publishing struct {
 func (p *publishing) replaces() bool { return p.object != nil && p.object.IsFile() }
 
 // planPublish makes the checks that depend on the folder.
-func (r *keyReader) planPublish(dir *inode, s *Spot, c *object.Condition) (p publishing, err error) {
+func (r *keyReader) planPublish(dir *row.Inode, s *Spot, c *object.Condition) (p publishing, err error) {
 	if !s.Unmade { // the gateway has checked the rights at the key of the upload
-		err = r.may(dir, mayWrite|mayExec)
+		err = r.may(dir, MayWrite|MayExec)
 	}
 	switch {
 	case err != nil:
@@ -58,7 +59,7 @@ func (r *keyReader) planPublish(dir *inode, s *Spot, c *object.Condition) (p pub
 }
 
 // inTheWay returns the object under the name of a missing folder. A file from a mount keeps its name, because programs know it.
-func (r *keyReader) inTheWay(dir *inode, s *Spot) (occupant, error) {
+func (r *keyReader) inTheWay(dir *row.Inode, s *Spot) (occupant, error) {
 	if dir.Nlink >= dfs.LinkMax {
 		return occupant{}, dfs.EMLINK
 	}
@@ -71,9 +72,9 @@ func (r *keyReader) inTheWay(dir *inode, s *Spot) (occupant, error) {
 	if level, _, failure := r.v.Level(); err != nil || failure != nil {
 		return occupant{}, cmp.Or(err, failure)
 	} else if level < TrustLevel {
-		d = in.s3.digest
+		d = in.S3.Digest
 	}
-	if !in.IsFile() || d.ETag == "" || len(names) == 1 || in.s3.long != "" && in.s3.long != names[0] && object.IsHashed(names[1]) {
+	if !in.IsFile() || d.ETag == "" || len(names) == 1 || in.S3.Long != "" && in.S3.Long != names[0] && object.IsHashed(names[1]) {
 		return occupant{}, object.InTheWay
 	}
 	if other, err := r.named(dir, names[1]); err != nil || other != nil {
@@ -82,9 +83,9 @@ func (r *keyReader) inTheWay(dir *inode, s *Spot) (occupant, error) {
 	return occupant{names[0], in}, nil
 }
 
-func (r *keyReader) mayRemove(dir *inode, list []occupant) (err error) {
+func (r *keyReader) mayRemove(dir *row.Inode, list []occupant) (err error) {
 	for _, o := range list {
-		if o.in != nil && !(r.uploads && dir.s3.uploads) {
+		if o.in != nil && !(r.uploads && dir.S3.Uploads) {
 			err = cmp.Or(err, r.v.mayRemove(r.cred, dir, o.in))
 		}
 	}
@@ -130,8 +131,8 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	}
 
 	if p.replaces() && p.object.Flags&dfs.FlagAccessACL != 0 {
-		if p.acl, err = tx.t.Get(xattrKey(p.object.Ino, dfs.XattrAccessACL)); err == nil {
-			p.acl, err = decodeXattr(bytes.Clone(p.acl))
+		if p.acl, err = tx.t.Get(row.XattrKey(p.object.Ino, dfs.XattrAccessACL)); err == nil {
+			p.acl, err = row.DecodeXattr(bytes.Clone(p.acl))
 		}
 		if err != nil {
 			return Reply{}, err
@@ -154,21 +155,21 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if part == "" && !o.Drafted && len(o.Extents) == 0 {
-		in, dir.s3.implied, dir.s3.kept = dir, false, dir.s3.kept || !dir.s3.implied
+		in, dir.S3.Implied, dir.S3.Kept = dir, false, dir.S3.Kept || !dir.S3.Implied
 	} else if err := o.name(tx, in, dir, part, &p); err != nil {
 		return Reply{}, err
 	}
-	in.newBytes()
+	in.NewBytes()
 	return o.label(tx, in)
 }
 
 // relabel replaces what S3 has said of a file. The file keeps its owner, and mounts that have it open go on writing to it.
-func (o *Publish) relabel(tx *tx, in *inode) (Reply, error) {
+func (o *Publish) relabel(tx *tx, in *row.Inode) (Reply, error) {
 	if in == nil || !in.IsFile() || in.Ino != o.Ino || in.Written != o.Keeps {
 		return Reply{}, dfs.ESTALE
 	}
 	if in.UID != tx.c.Cred.UID { // the owner could give itself that right
-		if err := tx.v.may(in, &tx.c.Cred, mayWrite); err != nil {
+		if err := tx.v.May(in, &tx.c.Cred, MayWrite); err != nil {
 			return Reply{}, err
 		}
 	}
@@ -179,11 +180,11 @@ func (o *Publish) relabel(tx *tx, in *inode) (Reply, error) {
 }
 
 // label gives an inode the digest, the xattrs and the time of the command.
-func (o *Publish) label(tx *tx, in *inode) (_ Reply, err error) {
+func (o *Publish) label(tx *tx, in *row.Inode) (_ Reply, err error) {
 	for _, x := range o.Xattrs {
 		err = cmp.Or(err, tx.putXattr(in, object.XattrPrefix+x.Name, []byte(x.Value)))
 	}
-	in.s3.digest, in.Mtime = o.Digest, tx.c.Time
+	in.S3.Digest, in.Mtime = o.Digest, tx.c.Time
 	tx.change(in)
 	return tx.attr(in), err
 }
@@ -202,7 +203,7 @@ func (o *Publish) check() error {
 }
 
 // file returns the draft, or an inode that the command does not write yet.
-func (o *Publish) file(tx *tx, dir *inode) (in *inode, err error) {
+func (o *Publish) file(tx *tx, dir *row.Inode) (in *row.Inode, err error) {
 	if o.Drafted {
 		in, err = tx.draft(o.Ino)
 	} else {
@@ -217,7 +218,7 @@ func (o *Publish) file(tx *tx, dir *inode) (in *inode, err error) {
 }
 
 // makeFolders makes the missing folders of a key, and returns the last one with the rest of the key.
-func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *inode, key string, err error) {
+func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *row.Inode, key string, err error) {
 	dir, key = w.dir, w.Key
 	if aside.in != nil {
 		tx.change(aside.in)
@@ -235,14 +236,14 @@ func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *inode, key s
 	return dir, key, err
 }
 
-func (o *Publish) makeFolder(tx *tx, parent *inode, name, part string) (*inode, error) {
+func (o *Publish) makeFolder(tx *tx, parent *row.Inode, name, part string) (*row.Inode, error) {
 	ino, err := tx.nextIno()
 	if err != nil {
 		return nil, err
 	}
 	in := tx.newInode(ino, dfs.TypeDir|0o777)
-	in.Nlink, in.parent, in.Layout, in.Area = 2, parent.Ino, parent.Layout, parent.Area
-	in.s3.implied, in.s3.uploads = true, o.Uploads
+	in.Nlink, in.Parent, in.Layout, in.Area = 2, parent.Ino, parent.Layout, parent.Area
+	in.S3.Implied, in.S3.Uploads = true, o.Uploads
 	tx.created(in)
 	if inheritGroup(in, parent, &tx.c.Cred); o.Uploads {
 		if in.Mode &^= 0o077; name == object.UploadsName { // the folders in it belong to their users
@@ -255,13 +256,13 @@ func (o *Publish) makeFolder(tx *tx, parent *inode, name, part string) (*inode, 
 }
 
 // name makes a file whole, and puts it into its folder.
-func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err error) {
+func (o *Publish) name(tx *tx, in, dir *row.Inode, part string, p *publishing) (err error) {
 	if o.Drafted {
 		err = tx.adopt(in)
 	} else {
 		tx.created(in)
 	}
-	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; p.replaces() {
+	if in.Nlink, in.Expired, in.Mode = 1, false, dfs.TypeFile|0o666; p.replaces() {
 		in.Mode &= p.object.Mode | 0o600 // a private file stays so
 	}
 	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
@@ -273,7 +274,7 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 
 // setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats
 // that group differently from others. Else other users could read the new file.
-func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
+func (p *publishing) setRights(tx *tx, in, dir *row.Inode, umask uint32) error {
 	if !p.replaces() {
 		return tx.inheritACL(in, dir, umask)
 	}
@@ -289,14 +290,14 @@ func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
 }
 
 // putName adds a free name for a part.
-func (tx *tx) putName(dir *inode, o occupant, part string) error {
+func (tx *tx) putName(dir *row.Inode, o occupant, part string) error {
 	if object.IsHashed(o.name) {
-		o.in.s3.long = part
+		o.in.S3.Long = part
 	}
-	if o.in.s3.outdone = false; o.in.IsFile() && o.name != object.Name(part) {
-		dir.s3.aside = true
+	if o.in.S3.Outdone = false; o.in.IsFile() && o.name != object.Name(part) {
+		dir.S3.Aside = true
 	}
-	b, err := tx.v.bucket(dir.Ino, o.name)
+	b, err := tx.v.Bucket(dir.Ino, o.name)
 	if err != nil {
 		return err
 	}
@@ -305,13 +306,13 @@ func (tx *tx) putName(dir *inode, o occupant, part string) error {
 }
 
 // mayOutdo refuses a new file that would replace an object which the caller may not remove. See outdo.
-func (tx *tx) mayOutdo(dir *inode, name string, mode uint32) error {
-	if !dir.s3.aside || mode&dfs.TypeMask != dfs.TypeFile || object.IsEscaped(name) || tx.memo.level < TrustLevel {
+func (tx *tx) mayOutdo(dir *row.Inode, name string, mode uint32) error {
+	if !dir.S3.Aside || mode&dfs.TypeMask != dfs.TypeFile || object.IsEscaped(name) || tx.memo.level < TrustLevel {
 		return nil
 	}
-	old, err := (&keyReader{v: tx.v, inode: tx.v.inode}).named(dir, object.Escaped(name))
-	if old == nil || !old.IsFile() || old.s3.outdone {
-		return failureOf(err)
+	old, err := (&keyReader{v: tx.v, inode: tx.v.InodeRow}).named(dir, object.Escaped(name))
+	if old == nil || !old.IsFile() || old.S3.Outdone {
+		return FailureOf(err)
 	}
 	if access.Sticks(&dir.Attr, &old.Attr, &tx.c.Cred) {
 		return dfs.EPERM
@@ -321,38 +322,38 @@ func (tx *tx) mayOutdo(dir *inode, name string, mode uint32) error {
 
 // outdo follows a new entry of a folder. A file from a mount replaces the object that has stood aside under the escaped name.
 // Without the mark, that object would come back when the mount removes its file. The leader removes its name afterwards.
-func (tx *tx) outdo(dir *inode, e dentry) error {
-	if !dir.s3.aside || e.mode != dfs.TypeFile || object.IsEscaped(e.name) {
+func (tx *tx) outdo(dir *row.Inode, e row.Dentry) error {
+	if !dir.S3.Aside || e.Mode != dfs.TypeFile || object.IsEscaped(e.Name) {
 		return nil
 	}
 	r := keyReader{v: tx.v, inode: tx.inode}
-	old, err := r.named(dir, object.Escaped(e.name))
-	if old != nil && old.IsFile() && old.Ino != e.ino && tx.v.mayChange(old, access.Alters) == nil {
-		old.s3.outdone, old.dirty, tx.outdoes = true, true, &Entrance{Folder: dir.Ino, Name: e.name}
+	old, err := r.named(dir, object.Escaped(e.Name))
+	if old != nil && old.IsFile() && old.Ino != e.Ino && tx.v.mayChange(old, access.Alters) == nil {
+		old.S3.Outdone, old.Dirty, tx.outdoes = true, true, &Entrance{Folder: dir.Ino, Name: e.Name}
 	}
-	if isVerdict(err) { // the caller cannot see that file, which must not fail its own change
+	if IsVerdict(err) { // the caller cannot see that file, which must not fail its own change
 		return nil
 	}
 	return err
 }
 
 // takeName removes a name that exists, and leaves its inode as it is.
-func (tx *tx) takeName(dir *inode, o occupant) error {
-	b, err := tx.v.bucket(dir.Ino, o.name)
+func (tx *tx) takeName(dir *row.Inode, o occupant) error {
+	b, err := tx.v.Bucket(dir.Ino, o.name)
 	if err != nil {
 		return err
 	}
 	tx.changeDir(dir, -1, -isDir(o.in))
-	return tx.removeName(b, b.find(o.name))
+	return tx.removeName(b, b.Find(o.name))
 }
 
 // dropKeys removes files or empty folders. The trash takes no part of an upload.
-func (tx *tx) dropKeys(dir *inode, list ...occupant) (err error) {
+func (tx *tx) dropKeys(dir *row.Inode, list ...occupant) (err error) {
 	for _, o := range list {
 		if err = tx.takeName(dir, o); err != nil {
 			return err
 		}
-		if dir.s3.uploads || o.in.s3.uploads {
+		if dir.S3.Uploads || o.in.S3.Uploads {
 			err = tx.dropForGood(&TreeJob{}, o.in, dir, o.name)
 		} else {
 			err = tx.dropLink(o.in, dir, o.name)
@@ -365,34 +366,34 @@ func (tx *tx) dropKeys(dir *inode, list ...occupant) (err error) {
 }
 
 // unmark takes from a folder what a client has put under its key.
-func (tx *tx) unmark(dir *inode) error {
-	if dir.s3.digest.ETag == "" {
+func (tx *tx) unmark(dir *row.Inode) error {
+	if dir.S3.Digest.ETag == "" {
 		return nil
 	}
-	dir.s3.digest, dir.s3.implied = object.Digest{}, true
+	dir.S3.Digest, dir.S3.Implied = object.Digest{}, true
 	tx.change(dir)
 	return tx.dropObjectXattrs(dir)
 }
 
-func (tx *tx) dropObjectXattrs(in *inode) error {
+func (tx *tx) dropObjectXattrs(in *row.Inode) error {
 	list, err := tx.v.objectXattrs(in)
 	for _, x := range list {
 		name := object.XattrPrefix + x.Name
 		in.XattrBytes -= uint32(len(name)) + 1
-		err = cmp.Or(err, tx.t.Delete(xattrKey(in.Ino, name)))
+		err = cmp.Or(err, tx.t.Delete(row.XattrKey(in.Ino, name)))
 	}
 	return err
 }
 
 // chargeOfPublish returns what the command adds to quotas. As with a rename, the replaced file counts until it is freed.
-func (v View) chargeOfPublish(o *Publish, cred *dfs.Cred) (charge, error) {
+func (v View) chargeOfPublish(o *Publish, cred *dfs.Cred) (row.Charge, error) {
 	c, err := v.chargeOfCreate(&Create{Parent: o.Folder}, cred)
-	c.use = dfs.Use{Bytes: bytesOf(o.Extents), Files: int64(strings.Count(o.Key, "/"))}
+	c.Use = dfs.Use{Bytes: bytesOf(o.Extents), Files: int64(strings.Count(o.Key, "/"))}
 	if o.Unmade {
-		c.use.Files++
+		c.Use.Files++
 	}
 	if !o.Drafted && o.Keeps == 0 && (len(o.Extents) > 0 || o.Key != "" && !object.IsFolder(o.Key)) {
-		c.use.Files++
+		c.Use.Files++
 	}
 	return c, err
 }

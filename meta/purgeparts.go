@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -27,9 +28,9 @@ func NewUploadSearch(below bool) *UploadSearch {
 
 // NoteObject notes the upload that has made a file, which may have had another name then.
 func (s *UploadSearch) NoteObject(v View, ino dfs.Ino) error {
-	id, err := v.r.Get(xattrKey(ino, object.XattrPrefix+object.UploadXattr))
+	id, err := v.Rows.Get(row.XattrKey(ino, object.XattrPrefix+object.UploadXattr))
 	if id != nil {
-		if id, err = decodeXattr(id); object.IsUploadID(string(id)) {
+		if id, err = row.DecodeXattr(id); object.IsUploadID(string(id)) {
 			s.ids[string(id)] = true
 		}
 	}
@@ -38,11 +39,11 @@ func (s *UploadSearch) NoteObject(v View, ino dfs.Ino) error {
 
 // NoteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads.
 func (s *UploadSearch) NoteBucket(then View, folder dfs.Ino, path string) error {
-	top, err := then.inode(folder)
+	top, err := then.InodeRow(folder)
 	if top == nil || !top.IsDir() {
 		return err
 	}
-	k := &Keys{keyReader: keyReader{v: then, cred: &dfs.Cred{}, uploads: true, inode: then.inode}, top: top}
+	k := &Keys{keyReader: keyReader{v: then, cred: &dfs.Cred{}, uploads: true, inode: then.InodeRow}, top: top}
 	key, whole := object.KeyOf(path)
 	return k.each(KeyQuery{Delimiter: "/"}, func(user ListedKey) error {
 		s.users = append(s.users, uploadsOfUser{k, user.Key})
@@ -60,7 +61,7 @@ func (s *UploadSearch) Parts() (parts []dfs.Ino, err error) {
 	for _, user := range s.users {
 		for id := range s.ids {
 			err = cmp.Or(err, user.each(KeyQuery{Prefix: object.Upload{User: user.prefix, ID: id}.Parts()}, func(part ListedKey) error {
-				if !object.IsFolder(part.Key) && !user.v.purged(part.Ino) {
+				if !object.IsFolder(part.Key) && !user.v.Purged(part.Ino) {
 					parts = append(parts, part.Ino)
 				}
 				return nil

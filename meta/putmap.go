@@ -4,25 +4,26 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 func (o *PutMap) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	if cl.epoch != o.Epoch {
-		return Reply{Epoch: cl.epoch}, dfs.EAGAIN
+	if cl.Epoch != o.Epoch {
+		return Reply{Epoch: cl.Epoch}, dfs.EAGAIN
 	}
-	m, err := o.concerned(tx.v, cl.buckets)
+	m, err := o.concerned(tx.v, cl.Buckets)
 	if err != nil {
 		return Reply{}, err
 	}
 	if !o.valid(m) {
-		return Reply{Epoch: cl.epoch}, dfs.EINVAL
+		return Reply{Epoch: cl.Epoch}, dfs.EINVAL
 	}
 	for i := range o.Acting {
 		h := &o.Acting[i]
@@ -34,19 +35,19 @@ func (o *PutMap) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 		if h.Seen != n+1 {
-			return Reply{Epoch: cl.epoch}, dfs.EAGAIN
+			return Reply{Epoch: cl.Epoch}, dfs.EAGAIN
 		}
 	}
-	cl.epoch++
+	cl.Epoch++
 	if err := o.putServers(tx, m.Servers); err != nil {
 		return Reply{}, err
 	}
 	for i := range o.Acting {
-		if err := o.putHome(tx, &o.Acting[i], cl.epoch); err != nil {
+		if err := o.putHome(tx, &o.Acting[i], cl.Epoch); err != nil {
 			return Reply{}, err
 		}
 	}
-	return Reply{Epoch: cl.epoch}, tx.t.Set(key0(kindCluster), cl.encode(nil))
+	return Reply{Epoch: cl.Epoch}, tx.t.Set(row.Key0(row.KindCluster), cl.Encode(nil))
 }
 
 // concerned reads as much of the map as valid needs. The homes are many, and matter only when a server leaves the map.
@@ -76,7 +77,7 @@ func (o *PutMap) valid(m *dfs.ClusterMap) bool {
 	for i := range servers {
 		s := &servers[i]
 		if s.ID == 0 || s.Name == "" || s.State < dfs.ServerUp || s.State > dfs.ServerGone || ids[s.ID] || names[s.Name] ||
-			max(len(s.Name), len(s.Addr), len(s.Host), len(s.Zone)) > hostMax {
+			max(len(s.Name), len(s.Addr), len(s.Host), len(s.Zone)) > row.HostMax {
 			return false
 		}
 		ids[s.ID], names[s.Name] = true, true
@@ -133,7 +134,7 @@ func (o *PutMap) putServers(tx *tx, old []dfs.Server) error {
 	for i := range o.Servers {
 		s := &o.Servers[i]
 		if was[s.ID] != *s {
-			if err := tx.t.Set(key1(kindServer, uint64(s.ID)), encodeServer(nil, s)); err != nil {
+			if err := tx.t.Set(row.Key1(row.KindServer, uint64(s.ID)), row.EncodeServer(nil, s)); err != nil {
 				return err
 			}
 		}
@@ -141,7 +142,7 @@ func (o *PutMap) putServers(tx *tx, old []dfs.Server) error {
 	}
 	for i := range old { // in order of id
 		if _, gone := was[old[i].ID]; gone {
-			if err := tx.t.Delete(key1(kindServer, uint64(old[i].ID))); err != nil {
+			if err := tx.t.Delete(row.Key1(row.KindServer, uint64(old[i].ID))); err != nil {
 				return err
 			}
 		}
@@ -156,12 +157,12 @@ func (o *PutMap) putHome(tx *tx, h *Home, epoch dfs.Epoch) error {
 	if err != nil {
 		return err
 	}
-	home := make([]position, len(h.Servers))
+	home := make([]row.Position, len(h.Servers))
 	for i, id := range h.Servers {
-		home[i] = position{server: id, since: epoch}
-		if i < len(old) && old[i].server == id {
-			home[i].since = old[i].since
+		home[i] = row.Position{Server: id, Since: epoch}
+		if i < len(old) && old[i].Server == id {
+			home[i].Since = old[i].Since
 		}
 	}
-	return tx.t.Set(key1(kindHome, uint64(h.PG)), encodeHome(nil, home))
+	return tx.t.Set(row.Key1(row.KindHome, uint64(h.PG)), row.EncodeHome(nil, home))
 }

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,99 +9,36 @@ import (
 	"strconv"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file counts the use of quotas. The state refuses nothing for a quota, so no acknowledged byte is lost. The leader
 // and the mounts hold the limits: see docs/internals/quotas.md.
 
-// QuotaKind says what a quota limits.
-type QuotaKind uint8
-
-// Kinds of quotas.
-const (
-	FolderQuota QuotaKind = 1 + iota // an area, or the root
-	UserQuota
-	GroupQuota
-)
-
-func (k QuotaKind) String() string { return [...]string{"", "folder", "user", "group"}[k&3] }
-
-// QuotaID names a quota.
-type QuotaID struct {
-	Kind   QuotaKind
-	Number uint64 // inode, user or group
-}
-
-func (id QuotaID) key() []byte { return key2(kindQuota, uint64(id.Kind), id.Number) }
-
-func (id QuotaID) compare(o QuotaID) int {
-	return cmp.Or(cmp.Compare(id.Kind, o.Kind), cmp.Compare(id.Number, o.Number))
-}
-
-// Quota is limits with their use.
-type Quota struct {
-	ID      QuotaID
-	Max     dfs.Use // 0: no limit
-	Used    dfs.Use
-	Counted bool     // else Used has only the changes since the quota began, and the limits do not hold
-	Since   dfs.Time // when it began
-
-	Soft     dfs.Use // limits that hold once the use has been above them for Grace seconds; 0: none
-	Grace    int64
-	Passed   Overdue
-	Inherits bool // its limits are those of the default quota
-}
-
-func (q *Quota) encode(b []byte) []byte {
-	if b = append(b, rowVersion, 0); q.Counted {
-		b[len(b)-1] = 1
-	}
-	for _, n := range [...]int64{q.Max.Bytes, q.Max.Files, q.Used.Bytes, q.Used.Files} {
-		b = binary.AppendVarint(b, n)
-	}
-	if b = appendTime(b, q.Since); q.Soft == (dfs.Use{}) && !q.Inherits {
-		return b
-	}
-	for _, n := range [...]int64{q.Soft.Bytes, q.Soft.Files, q.Grace, q.Passed.Bytes, q.Passed.Files} {
-		b = binary.AppendVarint(b, n)
-	}
-	if q.Inherits {
-		return append(b, 1)
-	}
-	return append(b, 0)
-}
-
-func decodeQuota(id QuotaID, b []byte) (*Quota, error) {
-	d := decode("quota", b)
-	q := &Quota{ID: id, Counted: d.Byte() == 1}
-	q.Max, q.Used, q.Since = dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, d.Time()
-	if len(d.Left) > 0 {
-		q.Soft, q.Grace, q.Passed, q.Inherits = dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, d.Varint(), Overdue{d.Varint(), d.Varint()}, d.Byte() == 1
-	}
-	return q, d.Done()
-}
-
 // Quota finds a quota; nil when there is none.
 func (v View) Quota(id QuotaID) (*Quota, error) {
-	b, err := v.r.Get(id.key())
+	b, err := v.Rows.Get(id.Key())
 	switch {
 	case err != nil:
 		return nil, err
 	case b == nil:
-		return v.inherited(id)
+		return v.Inherited(id)
 	}
-	return decodeQuota(id, b)
+	return row.DecodeQuota(id, b)
 }
 
 // Quotas lists all quotas. It leaves out users and groups that inherit a default quota and use nothing.
-func (v View) Quotas() ([]*Quota, error) { return v.quotasIn(key0(kindQuota), key0(kindQuota+1)) }
+func (v View) Quotas() ([]*Quota, error) {
+	return v.QuotasIn(row.Key0(row.KindQuota), row.Key0(row.KindQuota+1))
+}
 
-func (v View) quotasIn(lo, hi []byte) (list []*Quota, err error) {
-	err = v.r.Scan(lo, hi, func(k, b []byte) (bool, error) {
+// QuotasIn returns the quotas between two keys.
+func (v View) QuotasIn(lo, hi []byte) (list []*Quota, err error) {
+	err = v.Rows.Scan(lo, hi, func(k, b []byte) (bool, error) {
 		if len(k) != 17 {
 			return false, fmt.Errorf("meta: key %x has the wrong length", k)
 		}
-		q, err := decodeQuota(QuotaID{QuotaKind(number(k, 0)), number(k, 1)}, b)
+		q, err := row.DecodeQuota(QuotaID{Kind: QuotaKind(row.Number(k, 0)), Number: row.Number(k, 1)}, b)
 		list = append(list, q)
 		return true, err
 	})
@@ -112,15 +48,15 @@ func (v View) quotasIn(lo, hi []byte) (list []*Quota, err error) {
 // QuotaIDs lists the quotas that an account may count for, the nearest folder first.
 func (v View) QuotaIDs(a dfs.Account) (ids []QuotaID, err error) {
 	for at := a.Area; at != 0; {
-		row, err := v.area(at)
+		row, err := v.AreaRow(at)
 		if err != nil {
 			return nil, err
 		}
-		if ids, at = append(ids, QuotaID{FolderQuota, uint64(at)}), 0; row != nil {
-			at = row.above
+		if ids, at = append(ids, QuotaID{Kind: FolderQuota, Number: uint64(at)}), 0; row != nil {
+			at = row.Above
 		}
 	}
-	return append(ids, QuotaID{FolderQuota, uint64(dfs.RootIno)}, QuotaID{UserQuota, uint64(a.UID)}, QuotaID{GroupQuota, uint64(a.GID)}), nil
+	return append(ids, QuotaID{Kind: FolderQuota, Number: uint64(dfs.RootIno)}, QuotaID{Kind: UserQuota, Number: uint64(a.UID)}, QuotaID{Kind: GroupQuota, Number: uint64(a.GID)}), nil
 }
 
 // QuotasOf lists the quotas of an account, the nearest folder first.
@@ -138,54 +74,41 @@ func (v View) QuotasOf(a dfs.Account) (list []*Quota, err error) {
 	return list, err
 }
 
-// charge is what an inode counts for.
-type charge struct {
-	account dfs.Account
-	use     dfs.Use
-}
+// Growth is what changes add to quotas, also to those that do not exist.
+type Growth map[QuotaID]dfs.Use
 
-func (in *inode) charge() charge {
-	if in.trashed != 0 && !in.held || in.expired {
-		return charge{}
+// Move adds the step from one charge to another.
+func (g Growth) Move(v View, from, to row.Charge) error {
+	if from.Account == to.Account {
+		from, to.Use = row.Charge{}, to.Use.Minus(from.Use)
 	}
-	return charge{in.Account(), dfs.Use{Bytes: int64(in.Alloc), Files: 1}}
-}
-
-// growth is what changes add to quotas, also to those that do not exist.
-type growth map[QuotaID]dfs.Use
-
-// move adds the step from one charge to another.
-func (g growth) move(v View, from, to charge) error {
-	if from.account == to.account {
-		from, to.use = charge{}, to.use.Minus(from.use)
-	}
-	from.use = dfs.Use{}.Minus(from.use)
-	for _, c := range [...]charge{from, to} {
-		if c.use == (dfs.Use{}) {
+	from.Use = dfs.Use{}.Minus(from.Use)
+	for _, c := range [...]row.Charge{from, to} {
+		if c.Use == (dfs.Use{}) {
 			continue
 		}
-		ids, err := v.QuotaIDs(c.account)
+		ids, err := v.QuotaIDs(c.Account)
 		if err != nil {
 			return err
 		}
 		for _, id := range ids {
-			g[id] = g[id].Plus(c.use)
+			g[id] = g[id].Plus(c.Use)
 		}
 	}
 	return nil
 }
 
 // recharge notes what an inode counts for from now on.
-func (tx *tx) recharge(in *inode, now charge) error {
-	if len(tx.memo.quotas) == 0 || now == in.charged {
+func (tx *tx) recharge(in *row.Inode, now row.Charge) error {
+	if len(tx.memo.quotas) == 0 || now == in.Charged {
 		return nil
 	}
 	if tx.growth == nil {
-		tx.growth = growth{}
+		tx.growth = Growth{}
 	}
-	was := in.charged
-	in.charged = now
-	return tx.growth.move(tx.v, was, now)
+	was := in.Charged
+	in.Charged = now
+	return tx.growth.Move(tx.v, was, now)
 }
 
 // flushQuotas writes the quotas whose use has changed.
@@ -194,7 +117,7 @@ func (tx *tx) flushQuotas() error {
 		return nil
 	}
 	maps.DeleteFunc(tx.growth, func(id QuotaID, u dfs.Use) bool { return !tx.memo.counts(id) || u == dfs.Use{} })
-	for _, id := range slices.SortedFunc(maps.Keys(tx.growth), QuotaID.compare) {
+	for _, id := range slices.SortedFunc(maps.Keys(tx.growth), QuotaID.Compare) {
 		q, err := tx.v.Quota(id)
 		if err != nil {
 			return err
@@ -209,14 +132,14 @@ func (tx *tx) flushQuotas() error {
 
 // putQuota writes the row of a quota, if the default quota does not say as much.
 func (tx *tx) putQuota(q *Quota) error {
-	if q.notePassing(tx.c.Time); q.Inherits && q.Used == (dfs.Use{}) {
-		bare, err := tx.v.inherited(q.ID)
+	if q.NotePassing(tx.c.Time); q.Inherits && q.Used == (dfs.Use{}) {
+		bare, err := tx.v.Inherited(q.ID)
 		if err != nil || bare.Counted && q.Counted {
 			return cmp.Or(err, tx.dropQuota(q.ID))
 		}
 	}
 	tx.memo.quotas[q.ID] = true
-	return tx.t.Set(q.ID.key(), q.encode(tx.value[:0]))
+	return tx.t.Set(q.ID.Key(), q.Encode(tx.value[:0]))
 }
 
 // PutQuota sets the limits of a quota. Without limits it removes the quota, and a user or a group inherits the default one
@@ -273,7 +196,7 @@ func (tx *tx) endQuota(id QuotaID, q *Quota) error {
 	if id.IsDefault() {
 		return cmp.Or(tx.bequeath(&Quota{ID: id}), tx.dropQuota(id))
 	}
-	heir, err := tx.v.inherited(id)
+	heir, err := tx.v.Inherited(id)
 	if err != nil || heir == nil {
 		return cmp.Or(err, tx.dropQuota(id))
 	}
@@ -283,7 +206,7 @@ func (tx *tx) endQuota(id QuotaID, q *Quota) error {
 
 func (tx *tx) dropQuota(id QuotaID) error {
 	delete(tx.memo.quotas, id)
-	return tx.t.Delete(id.key())
+	return tx.t.Delete(id.Key())
 }
 
 // CountQuota adds the use from before a quota began. It does nothing for a quota that is counted, or is another one by now.
@@ -308,30 +231,6 @@ func (o *CountQuota) apply(tx *tx) (Reply, error) {
 	return Reply{}, err
 }
 
-// readQuotas compares each quota with the inodes that count for it.
-func (c *checker) readQuotas() {
-	list, err := c.v.Quotas()
-	var sums growth
-	if err == nil && len(list) > 0 {
-		sums, err = c.v.sumUse(func() error { return nil })
-	}
-	if err != nil {
-		c.other("reading quotas: %v", err)
-		return
-	}
-	for _, q := range list {
-		if q.Counted && q.Used != sums[q.ID] {
-			c.other("the quota of %s %d counts %+v, the inodes have %+v", q.ID.Kind, q.ID.Number, q.Used, sums[q.ID])
-		}
-		delete(sums, q.ID)
-	}
-	for id, use := range sums {
-		if q, _ := c.v.inherited(id); q != nil && q.Counted && use != (dfs.Use{}) {
-			c.other("the default quota does not count %s %d, whose inodes have %+v", id.Kind, id.Number, use)
-		}
-	}
-}
-
 // quotaXattrs has the attributes by which scripts read the quota of a folder, also those written for CephFS.
 var quotaXattrs = map[string]func(q *Quota) int64{
 	"dfs.quota.bytes":      func(q *Quota) int64 { return q.Max.Bytes },
@@ -343,9 +242,9 @@ var quotaXattrs = map[string]func(q *Quota) int64{
 	"ceph.dir.rbytes":      func(q *Quota) int64 { return q.Used.Bytes },
 }
 
-func (v View) quotaXattr(in *inode, cred *dfs.Cred, figure func(*Quota) int64) ([]byte, error) {
-	q, err := v.Quota(QuotaID{FolderQuota, uint64(in.Ino)})
-	if err = errors.Join(err, v.may(in, cred, mayRead)); err != nil || q == nil || !q.Counted {
+func (v View) quotaXattr(in *row.Inode, cred *dfs.Cred, figure func(*Quota) int64) ([]byte, error) {
+	q, err := v.Quota(QuotaID{Kind: FolderQuota, Number: uint64(in.Ino)})
+	if err = errors.Join(err, v.May(in, cred, MayRead)); err != nil || q == nil || !q.Counted {
 		return nil, orVerdict(err, dfs.ENODATA)
 	}
 	return strconv.AppendInt(nil, figure(q), 10), nil

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 // limited is a bench of the present level, with a clock that tests move.
@@ -35,7 +38,7 @@ func (b limited) file(parent dfs.Ino, name string, size int) dfs.Ino {
 }
 
 // set sets limits as the leader does, and returns how many rows of inodes and areas it has read.
-func (b limited) set(op *PutQuota) (linked Linked, read int) {
+func (b limited) set(op *PutQuota) (linked query.Linked, read int) {
 	b.t.Helper()
 	counter := &readCounter{Table: b.table}
 	b.through = counter
@@ -45,7 +48,7 @@ func (b limited) set(op *PutQuota) (linked Linked, read int) {
 		}
 	}
 	b.own(op)
-	count, err := View{r: counter, hash: b.hash}.Count([]QuotaID{op.ID}, func(dfs.Ino) bool { return false }, func() error { return nil })
+	count, err := query.CountUse(View{Rows: counter, Hash: b.hash}, []QuotaID{op.ID}, func(dfs.Ino) bool { return false }, func() error { return nil })
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -82,7 +85,7 @@ func (c *readCounter) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) er
 	return c.Table.Scan(lo, hi, func(k, v []byte) (bool, error) { c.rows++; return fn(k, v) })
 }
 
-func folderQuota(ino dfs.Ino) QuotaID { return QuotaID{FolderQuota, uint64(ino)} }
+func folderQuota(ino dfs.Ino) QuotaID { return QuotaID{Kind: FolderQuota, Number: uint64(ino)} }
 
 func TestNewQuotaReadsOnlyItsTree(t *testing.T) {
 	b := newLimited(t)
@@ -136,7 +139,7 @@ func TestHardLinksFromBeforeAQuotaAreNamedAndCanBeRenamed(t *testing.T) {
 
 func TestDefaultQuotaCountsEachUser(t *testing.T) {
 	b := newLimited(t)
-	user := func(uid uint64) QuotaID { return QuotaID{UserQuota, uid} }
+	user := func(uid uint64) QuotaID { return QuotaID{Kind: UserQuota, Number: uid} }
 	as := func(uid uint32, name string, size int) {
 		b.cred = dfs.Cred{UID: uid, Checked: true}
 		b.file(dfs.RootIno, name, size)
@@ -168,11 +171,11 @@ func TestDefaultQuotaCountsEachUser(t *testing.T) {
 	}
 	b.do(&Unlink{Parent: dfs.RootIno, Name: "after"})
 	b.own(&Reap{Inodes: []dfs.Ino{b.nextIno}})
-	if n := b.rows(kindQuota); n != 3 {
+	if n := b.rows(row.KindQuota); n != 3 {
 		t.Errorf("%d rows for a default quota and two users with files", n)
 	}
 	b.own(&PutQuota{ID: user(Everybody)})
-	if as(5, "later", 1); b.rows(kindQuota) != 0 {
+	if as(5, "later", 1); b.rows(row.KindQuota) != 0 {
 		t.Error("rows are left without a quota")
 	}
 }
@@ -204,7 +207,7 @@ func TestFileThatReplacesAnOldOneInheritsItsAge(t *testing.T) {
 		save(name)
 		last := save(name)
 		unlink(name)
-		if got, err := b.view().trashedAs(dir, name); got.Ino != last {
+		if got, err := b.view().TrashedAs(dir, name); got.Ino != last {
 			t.Errorf("%s: the trash has inode %d, want %d: %v", name, got.Ino, last, err)
 		}
 		b.now += 10

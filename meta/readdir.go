@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Listing is a part of a folder.
@@ -21,34 +22,34 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 	if ino.IsHidden() {
 		return v.listHidden(&cred, ino, cookie, limit)
 	}
-	dir, err := v.stale(ino)
+	dir, err := v.ExistingInode(ino)
 	if err != nil {
 		return Listing{}, err
 	}
 	if !dir.IsDir() {
 		return Listing{}, dfs.ENOTDIR
 	}
-	if err := v.may(dir, &cred, mayRead); err != nil {
+	if err := v.May(dir, &cred, MayRead); err != nil {
 		return Listing{}, err
 	}
-	l := Listing{End: true, Parent: dir.parent}
+	l := Listing{End: true, Parent: dir.Parent}
 	if cookie >= 1<<63 {
 		return l, nil
 	}
-	lo := key2(kindDentry, uint64(ino), cookie>>slotBits)
-	err = v.r.Scan(lo, after(kindDentry, uint64(ino)), func(k, b []byte) (bool, error) {
-		list, err := decodeDentries(b)
+	lo := row.Key2(row.KindDentry, uint64(ino), cookie>>row.SlotBits)
+	err = v.Rows.Scan(lo, row.After(row.KindDentry, uint64(ino)), func(k, b []byte) (bool, error) {
+		list, err := row.DecodeDentries(b)
 		if err != nil {
 			return false, err
 		}
 		for i := range list {
 			e := dfs.Entry{
-				Name: list[i].name, Ino: list[i].ino, Type: list[i].mode,
-				Cookie: number(k, 1)<<slotBits | uint64(list[i].slot),
+				Name: list[i].Name, Ino: list[i].Ino, Type: list[i].Mode,
+				Cookie: row.Number(k, 1)<<row.SlotBits | uint64(list[i].Slot),
 			}
 			switch {
 			case e.Cookie <= cookie:
-			case v.snapshot != 0 && v.purged(e.Ino):
+			case v.SnapshotNumber != 0 && v.Purged(e.Ino):
 			case len(l.Entries) >= limit:
 				l.End = false
 				return false, nil
@@ -63,7 +64,7 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 	}
 	for i := range l.Entries {
 		e := &l.Entries[i]
-		in, err := v.inode(e.Ino)
+		in, err := v.InodeRow(e.Ino)
 		if err != nil {
 			return Listing{}, err
 		}
@@ -76,4 +77,4 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 }
 
 // CookieNear returns the cookie of a name, or one just below it if names of the folder have the same hash.
-func CookieNear(name string) uint64 { return hashName(name) << slotBits }
+func CookieNear(name string) uint64 { return row.HashName(name) << row.SlotBits }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // ReapMax is how many extents and xattrs a Reap command frees by default, and reapMost how many it may ask for.
@@ -23,7 +24,7 @@ func (o *Reap) apply(tx *tx) (Reply, error) {
 	}
 	var rep Reply
 	for _, ino := range o.Inodes {
-		k := key1(kindOrphan, uint64(ino))
+		k := row.Key1(row.KindOrphan, uint64(ino))
 		b, err := tx.t.Get(k)
 		if err != nil {
 			return Reply{}, err
@@ -31,7 +32,7 @@ func (o *Reap) apply(tx *tx) (Reply, error) {
 		if b == nil {
 			continue // reaped before, for instance by an earlier leader
 		}
-		in, err := tx.v.inode(ino)
+		in, err := tx.v.InodeRow(ino)
 		if err != nil {
 			return Reply{}, err
 		}
@@ -51,14 +52,14 @@ func (o *Reap) apply(tx *tx) (Reply, error) {
 		if err := tx.t.Delete(k); err != nil {
 			return Reply{}, err
 		}
-		tx.counts.orphans--
+		tx.counts.Orphans--
 		rep.Reaped = append(rep.Reaped, ino)
 	}
 	return rep, nil
 }
 
 // reap frees at most limit extents and xattrs of an orphan, and the inode itself after the last one.
-func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
+func (tx *tx) reap(in *row.Inode, limit int) (n int, done bool, err error) {
 	if in.Alloc > 0 {
 		if n, err = tx.reapExtents(in, limit); err != nil {
 			return n, false, err
@@ -66,7 +67,7 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 	}
 	if in.Alloc == 0 && in.XattrBytes > 0 {
 		ino := uint64(in.Ino)
-		m, err := tx.deleteSome(key1(kindXattr, ino), after(kindXattr, ino), limit-n)
+		m, err := tx.deleteSome(row.Key1(row.KindXattr, ino), row.After(row.KindXattr, ino), limit-n)
 		if err != nil {
 			return n, false, err
 		}
@@ -76,10 +77,10 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 		n += m
 	}
 	if in.Alloc > 0 || in.XattrBytes > 0 {
-		return n, false, errors.Join(tx.recharge(in, in.charge()), tx.t.Set(key1(kindInode, uint64(in.Ino)), in.encode(nil)))
+		return n, false, errors.Join(tx.recharge(in, in.Charge()), tx.t.Set(row.Key1(row.KindInode, uint64(in.Ino)), in.Encode(nil)))
 	}
-	tx.counts.files--
-	if err := tx.recharge(in, charge{}); err != nil {
+	tx.counts.Files--
+	if err := tx.recharge(in, row.Charge{}); err != nil {
 		return n, false, err
 	}
 	if in.IsDir() {
@@ -87,24 +88,24 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 			return n, false, err
 		}
 	}
-	return n, true, tx.t.Delete(key1(kindInode, uint64(in.Ino)))
+	return n, true, tx.t.Delete(row.Key1(row.KindInode, uint64(in.Ino)))
 }
 
 // reapMark says that a body has no extent before an offset. The next Reap begins its search there, because the store
 // passes deleted rows one by one. The result is the same without the mark.
 type reapMark struct{ body, off uint64 }
 
-func (tx *tx) reapExtents(in *inode, limit int) (int, error) {
+func (tx *tx) reapExtents(in *row.Inode, limit int) (int, error) {
 	if limit == 0 {
 		return 0, nil
 	}
 	var list []dfs.Extent
-	body, from := in.bodyOf(), uint64(0)
+	body, from := in.BodyOf(), uint64(0)
 	if tx.memo.reaped.body == body {
 		from = tx.memo.reaped.off
 	}
-	err := tx.t.Scan(key2(kindExtent, body, from), after(kindExtent, body), func(k, v []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), v)
+	err := tx.t.Scan(row.Key2(row.KindExtent, body, from), row.After(row.KindExtent, body), func(k, v []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), v)
 		list = append(list, e)
 		return len(list) < limit, err
 	})
@@ -122,7 +123,7 @@ func (tx *tx) reapExtents(in *inode, limit int) (int, error) {
 			return 0, err
 		}
 		in.Alloc -= uint64(e.Len)
-		tx.counts.bytes -= int64(e.Len)
+		tx.counts.Bytes -= int64(e.Len)
 	}
 	tx.memo.reaped = reapMark{body, list[len(list)-1].End()}
 	return len(list), nil

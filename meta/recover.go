@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 )
 
 // Recover copies an inode of a snapshot, with its xattrs and extents and without its bytes or entries. The copy gets a
@@ -19,19 +20,19 @@ type Recover struct {
 }
 
 // source reads the old inode, with the permissions of its time.
-func (o *Recover) source(v View) (View, *inode, error) {
+func (o *Recover) source(v View) (View, *row.Inode, error) {
 	if !o.From.InSnapshot() || isLink(o.From) {
 		return v, nil, dfs.EINVAL
 	}
-	old, _, err := v.behind(o.From)
+	old, _, err := v.Behind(o.From)
 	if err != nil {
 		return v, nil, err
 	}
 	if old.today = nil; o.Above != 0 {
 		folder, err := old.aboveTop(o.Above, v)
-		return folder.rows, folder.inode, err
+		return folder.Rows, folder.Inode, err
 	}
-	from, err := old.stale(o.From.Real())
+	from, err := old.ExistingInode(o.From.Real())
 	return old, from, err
 }
 
@@ -68,9 +69,9 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	if !more {
 		in.Atime, in.Mtime = from.Atime, from.Mtime
 	}
-	in.newBytes()
+	in.NewBytes()
 	if !more {
-		in.s3.digest, in.s3.implied, in.s3.kept = from.s3.digest, from.s3.implied, from.s3.kept
+		in.S3.Digest, in.S3.Implied, in.S3.Kept = from.S3.Digest, from.S3.Implied, from.S3.Kept
 	}
 	tx.change(in)
 	rep := tx.attr(in)
@@ -79,7 +80,7 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 }
 
 // target reads or makes the inode that becomes the copy.
-func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
+func (o *Recover) target(tx *tx, from *row.Inode) (*row.Inode, error) {
 	if o.Into != 0 {
 		in, err := tx.stale(o.Into)
 		if err == nil && (in.Type() != from.Type() || !in.IsDir() && !in.IsFile()) {
@@ -96,14 +97,14 @@ func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
 		return nil, err
 	}
 	in := tx.newInode(ino, from.Mode)
-	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
-	in.s3 = from.s3.copied()
+	in.Rdev, in.Layout, in.Area, in.Target = from.Rdev, from.Layout, parent.Area, from.Target
+	in.S3 = from.S3.Copied()
 	tx.created(in)
 	return in, cmp.Or(tx.inherit(in, from), tx.noteOrigin(in, from), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.
-func (tx *tx) freeName(folder dfs.Ino, name string, isDir bool) (*inode, *bucket, error) {
+func (tx *tx) freeName(folder dfs.Ino, name string, isDir bool) (*row.Inode, *bucket, error) {
 	if err := checkName(name); err != nil {
 		return nil, nil, err
 	}
@@ -124,18 +125,18 @@ func (tx *tx) freeName(folder dfs.Ino, name string, isDir bool) (*inode, *bucket
 }
 
 // giveName gives an inode its only name, at the place that freeName has found.
-func (tx *tx) giveName(in, parent *inode, b *bucket, name string) error {
+func (tx *tx) giveName(in, parent *row.Inode, b *bucket, name string) error {
 	if in.Nlink = 1; in.IsDir() {
-		in.Nlink, in.parent = 2, parent.Ino
+		in.Nlink, in.Parent = 2, parent.Ino
 	}
 	tx.changeDir(parent, 1, isDir(in))
 	return tx.addName(b, name, in)
 }
 
 // copyXattrs replaces the xattrs of an inode by those of an old one.
-func (tx *tx) copyXattrs(old View, from, to *inode) error {
+func (tx *tx) copyXattrs(old View, from, to *row.Inode) error {
 	if to.XattrBytes > 0 {
-		if err := tx.deleteRows(key1(kindXattr, uint64(to.Ino)), after(kindXattr, uint64(to.Ino))); err != nil {
+		if err := tx.deleteRows(row.Key1(row.KindXattr, uint64(to.Ino)), row.After(row.KindXattr, uint64(to.Ino))); err != nil {
 			return err
 		}
 	}
@@ -143,14 +144,14 @@ func (tx *tx) copyXattrs(old View, from, to *inode) error {
 	if from.XattrBytes == 0 {
 		return nil
 	}
-	var rows []keyed
-	err := old.r.Scan(key1(kindXattr, uint64(from.Ino)), after(kindXattr, uint64(from.Ino)), func(k, b []byte) (bool, error) {
-		_, plain := cutBorn(b)
-		rows = append(rows, keyed{xattrKey(to.Ino, string(k[9:])), bytes.Clone(plain)})
+	var rows []row.Keyed
+	err := old.Rows.Scan(row.Key1(row.KindXattr, uint64(from.Ino)), row.After(row.KindXattr, uint64(from.Ino)), func(k, b []byte) (bool, error) {
+		_, plain := row.CutBorn(b)
+		rows = append(rows, row.Keyed{K: row.XattrKey(to.Ino, string(k[9:])), Row: bytes.Clone(plain)})
 		return true, nil
 	})
 	for _, r := range rows {
-		err = cmp.Or(err, tx.t.Set(r.k, r.row))
+		err = cmp.Or(err, tx.t.Set(r.K, r.Row))
 	}
 	return err
 }

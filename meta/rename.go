@@ -5,19 +5,20 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
-// depthMax bounds the walk from a folder to the root. Paths are shorter, but folders can be nested deeper than a
+// DepthMax bounds the walk from a folder to the root. Paths are shorter, but folders can be nested deeper than a
 // path can say.
-const depthMax = 1 << 24
+const DepthMax = 1 << 24
 
 // renaming is a rename, with what it has read.
 type renaming struct {
 	*Rename
 	tx       *tx
-	from, to *inode // folders, which may be the same
-	source   *inode
-	target   *inode // nil: the new name is free
+	from, to *row.Inode // folders, which may be the same
+	source   *row.Inode
+	target   *row.Inode // nil: the new name is free
 }
 
 // apply checks in the order of renameat2(2) on Linux (do_renameat2, vfs_rename): flags, names, both lookups,
@@ -100,12 +101,12 @@ func (r *renaming) find() (err error) {
 }
 
 // at returns the inode at a name; nil when the name is free.
-func (r *renaming) at(dir *inode, name string) (*inode, error) {
+func (r *renaming) at(dir *row.Inode, name string) (*row.Inode, error) {
 	b, i, err := r.tx.search(dir, name)
 	if err != nil || i < 0 {
 		return nil, err
 	}
-	return r.tx.entryInode(b.list[i])
+	return r.tx.entryInode(b.List[i])
 }
 
 // ancestry keeps the folders a tree: no folder may become its own ancestor.
@@ -137,17 +138,17 @@ func orVerdict(err error, verdict dfs.Errno) error {
 }
 
 // isAbove reports whether dir is top, or below it.
-func (tx *tx) isAbove(top, dir *inode) (bool, error) {
+func (tx *tx) isAbove(top, dir *row.Inode) (bool, error) {
 	// The inodes on the way do not change, so they are not kept.
-	at, up := dir.Ino, dir.parent
-	for range depthMax {
+	at, up := dir.Ino, dir.Parent
+	for range DepthMax {
 		switch {
 		case at == top.Ino:
 			return true, nil
 		case at == up || at == dfs.RootIno:
 			return false, nil
 		}
-		in, err := tx.v.inode(up)
+		in, err := tx.v.InodeRow(up)
 		if err != nil {
 			return false, err
 		}
@@ -155,9 +156,9 @@ func (tx *tx) isAbove(top, dir *inode) (bool, error) {
 			// The folder and its parent were removed, and the parent was reaped.
 			return false, nil
 		}
-		at, up = in.Ino, in.parent
+		at, up = in.Ino, in.Parent
 	}
-	return false, fmt.Errorf("meta: folder %d is more than %d below the root", dir.Ino, depthMax)
+	return false, fmt.Errorf("meta: folder %d is more than %d below the root", dir.Ino, DepthMax)
 }
 
 // allowed checks permissions, types and limits.
@@ -167,7 +168,7 @@ func (r *renaming) allowed() error {
 		return err
 	}
 	if r.target == nil {
-		b, err := r.tx.v.bucket(r.to.Ino, r.NewName)
+		b, err := r.tx.v.Bucket(r.to.Ino, r.NewName)
 		if err != nil {
 			return err
 		}
@@ -189,12 +190,12 @@ func (r *renaming) allowed() error {
 	if r.from != r.to {
 		// A folder that moves gets another "..", which is a write to the folder.
 		if r.source.IsDir() {
-			if err := r.tx.v.may(r.source, cred, mayWrite); err != nil {
+			if err := r.tx.v.May(r.source, cred, MayWrite); err != nil {
 				return err
 			}
 		}
 		if exchange && r.target.IsDir() {
-			if err := r.tx.v.may(r.target, cred, mayWrite); err != nil {
+			if err := r.tx.v.May(r.target, cred, MayWrite); err != nil {
 				return err
 			}
 		}
@@ -224,7 +225,7 @@ func (r *renaming) allowed() error {
 }
 
 // isDir returns 1 for a folder, else 0.
-func isDir(in *inode) int {
+func isDir(in *row.Inode) int {
 	if in != nil && in.IsDir() {
 		return 1
 	}
@@ -235,13 +236,13 @@ func isDir(in *inode) int {
 func (r *renaming) replace() error {
 	tx, dirs, gone, entries := r.tx, isDir(r.source), isDir(r.target), 1
 	// Write the new name first: both names can be in one row, which is read again.
-	b, err := tx.v.bucket(r.to.Ino, r.NewName)
+	b, err := tx.v.Bucket(r.to.Ino, r.NewName)
 	if err != nil {
 		return err
 	}
 	if r.target != nil {
 		entries = 0
-		err = tx.setName(b, b.find(r.NewName), r.source)
+		err = tx.setName(b, b.Find(r.NewName), r.source)
 		if err == nil {
 			err = tx.dropLink(r.target, r.to, r.NewName)
 		}
@@ -251,14 +252,14 @@ func (r *renaming) replace() error {
 	if err != nil {
 		return err
 	}
-	if b, err = tx.v.bucket(r.from.Ino, r.Name); err != nil {
+	if b, err = tx.v.Bucket(r.from.Ino, r.Name); err != nil {
 		return err
 	}
 	left := 0
 	if r.Flags&dfs.RenameWhiteout != 0 {
-		err = tx.setName(b, b.find(r.Name), r.whiteout())
+		err = tx.setName(b, b.Find(r.Name), r.whiteout())
 	} else {
-		err = tx.removeName(b, b.find(r.Name))
+		err = tx.removeName(b, b.Find(r.Name))
 		left = -1
 	}
 	if err != nil {
@@ -271,7 +272,7 @@ func (r *renaming) replace() error {
 }
 
 // whiteout puts character device 0,0 at the old name. A union file system then shows no file there.
-func (r *renaming) whiteout() *inode {
+func (r *renaming) whiteout() *row.Inode {
 	in := r.tx.newInode(r.Whiteout, dfs.TypeChar)
 	in.Layout, in.Area = r.from.Layout, r.from.Area
 	inheritGroup(in, r.from, &r.tx.c.Cred)
@@ -282,17 +283,17 @@ func (r *renaming) whiteout() *inode {
 // exchange swaps source and target.
 func (r *renaming) exchange() error {
 	tx := r.tx
-	b, err := tx.v.bucket(r.to.Ino, r.NewName)
+	b, err := tx.v.Bucket(r.to.Ino, r.NewName)
 	if err != nil {
 		return err
 	}
-	if err := tx.setName(b, b.find(r.NewName), r.source); err != nil {
+	if err := tx.setName(b, b.Find(r.NewName), r.source); err != nil {
 		return err
 	}
-	if b, err = tx.v.bucket(r.from.Ino, r.Name); err != nil {
+	if b, err = tx.v.Bucket(r.from.Ino, r.Name); err != nil {
 		return err
 	}
-	if err := tx.setName(b, b.find(r.Name), r.target); err != nil {
+	if err := tx.setName(b, b.Find(r.Name), r.target); err != nil {
 		return err
 	}
 	more := isDir(r.source) - isDir(r.target)
@@ -304,9 +305,9 @@ func (r *renaming) exchange() error {
 }
 
 // moved notes the new name and folder of an inode.
-func (r *renaming) moved(in, dir *inode) {
+func (r *renaming) moved(in, dir *row.Inode) {
 	if in.IsDir() {
-		in.parent = dir.Ino
+		in.Parent = dir.Ino
 	}
 	r.tx.change(in)
 }

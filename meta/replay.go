@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // apply takes each file's pieces in order. It skips pieces that the file has already, and those that do not follow
@@ -21,7 +22,7 @@ func (o *Replay) apply(tx *tx) (Reply, error) {
 		if err != nil {
 			return Reply{}, err
 		}
-		if c == nil || c.owner != o.Session {
+		if c == nil || c.Owner != o.Session {
 			return Reply{}, dfs.EINVAL
 		}
 		if stale, err := tx.commitChunk(cc, o.Session, o.Few); err != nil || stale {
@@ -35,7 +36,7 @@ func (o *Replay) apply(tx *tx) (Reply, error) {
 		if err != nil {
 			return Reply{}, err
 		}
-		if in == nil || f.Seq == 0 || in.writer != (writer{o.Session, f.Prev}) {
+		if in == nil || f.Seq == 0 || in.Writer != (row.Writer{Session: o.Session, Seq: f.Prev}) {
 			rep.Skipped = append(rep.Skipped, f.Ino)
 			continue
 		}

@@ -1,9 +1,10 @@
-package meta
+package meta_test
 
 import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // pieces writes records of 10 bytes each, of one file, by a session's intents.
@@ -14,7 +15,7 @@ type pieces struct {
 }
 
 func newPieces(t *testing.T) *pieces {
-	p := &pieces{bench: newBench(t), ino: 16, end: firstRecord}
+	p := &pieces{bench: newBench(t), ino: 16, end: FirstRecord}
 	p.do(&Create{Parent: 1, Name: "f", Ino: p.ino, Mode: dfs.TypeFile | 0o644})
 	return p
 }

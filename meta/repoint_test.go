@@ -1,6 +1,9 @@
-package meta
+package meta_test
 
-import "dfs"
+import (
+	"dfs"
+	. "dfs/meta"
+)
 
 // pack copies the bytes of some present or old row, lets a program change files, and gives the row the copy.
 func (h *history) pack() {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // Restored prepares rows from a backup for a new cluster life. All sessions have ended, and their locks are free.
@@ -26,8 +27,8 @@ func Restored(t Table, at, keep dfs.Time, program string) error {
 // CatchUp lets all numbers jump until they have done so as often as those of the cluster. A restore or a recovery since the
 // backup has given out the numbers that Restored would choose. It returns the number of jumps.
 func CatchUp(t Table, restores uint32) (jumps uint64, err error) {
-	cl, err := NewView(t).cluster()
-	had := uint64(cl.epoch) / dfs.RestoreJump
+	cl, err := NewView(t).ClusterRow()
+	had := uint64(cl.Epoch) / dfs.RestoreJump
 	if err != nil || uint64(restores) <= had {
 		return 0, err
 	}
@@ -69,39 +70,39 @@ func jump(t Table, by uint64) error {
 	v := NewView(t)
 	if f, err := v.features(); err != nil {
 		return err
-	} else if f.rules != 0 {
-		f.lastSnapshot += by
-		if err := t.Set(key0(kindFeatures), f.encode(nil)); err != nil {
+	} else if f.Rules != 0 {
+		f.LastSnapshot += by
+		if err := t.Set(row.Key0(row.KindFeatures), f.Encode(nil)); err != nil {
 			return err
 		}
 	}
-	c, err := v.counters()
+	c, err := v.CountersRow()
 	if err != nil {
 		return err
 	}
-	c.nextIno += by
-	c.nextChunk += by
-	c.nextSession += by
-	cl, err := v.cluster()
+	c.NextIno += by
+	c.NextChunk += by
+	c.NextSession += by
+	cl, err := v.ClusterRow()
 	if err != nil {
 		return err
 	}
-	cl.epoch += dfs.Epoch(by)
+	cl.Epoch += dfs.Epoch(by)
 	token := uint64(0)
-	b, err := t.Get(key0(kindToken))
+	b, err := t.Get(row.Key0(row.KindToken))
 	if err != nil {
 		return err
 	}
 	if b != nil {
-		if token, err = decodeNumber("token", b); err != nil {
+		if token, err = row.DecodeNumber("token", b); err != nil {
 			return err
 		}
 	}
-	for _, row := range []struct {
+	for _, stored := range []struct {
 		kind  byte
 		value []byte
-	}{{kindCounters, c.encode(nil)}, {kindCluster, cl.encode(nil)}, {kindToken, encodeNumber(nil, token+by)}} {
-		if err := t.Set(key0(row.kind), row.value); err != nil {
+	}{{row.KindCounters, c.Encode(nil)}, {row.KindCluster, cl.Encode(nil)}, {row.KindToken, row.EncodeNumber(nil, token+by)}} {
+		if err := t.Set(row.Key0(stored.kind), stored.value); err != nil {
 			return err
 		}
 	}
@@ -109,7 +110,7 @@ func jump(t Table, by uint64) error {
 	if err != nil {
 		return err
 	}
-	return t.Set(settingKey(keptBelowSetting), appendString([]byte{rowVersion}, fmt.Sprint(c.nextChunk, " ", settings["keep-unknown-until"])))
+	return t.Set(row.SettingKey(keptBelowSetting), row.AppendString([]byte{row.Version}, fmt.Sprint(c.NextChunk, " ", settings["keep-unknown-until"])))
 }
 
 // keptBelowSetting has the first chunk number after the last restore, and the keep-unknown-until that the restore has set.

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"bytes"
@@ -8,136 +8,138 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 // decoders are all rows: each decodes, and encodes again what it got.
 var decoders = map[string]func(b []byte) ([]byte, error){
 	"inode": func(b []byte) ([]byte, error) {
-		in, err := decodeInode(5, b)
+		in, err := row.DecodeInode(5, b)
 		if err != nil {
 			return nil, err
 		}
-		return in.encode(nil), nil
+		return in.Encode(nil), nil
 	},
 	"dentry": func(b []byte) ([]byte, error) {
-		list, err := decodeDentries(b)
-		return encodeDentries(nil, list), err
+		list, err := row.DecodeDentries(b)
+		return row.EncodeDentries(nil, list), err
 	},
 	"extent": func(b []byte) ([]byte, error) {
-		e, err := decodeExtent(100, b)
-		return encodeExtent(nil, e), err
+		e, err := row.DecodeExtent(100, b)
+		return row.EncodeExtent(nil, e), err
 	},
 	"chunk": func(b []byte) ([]byte, error) {
-		c, err := decodeChunk(b)
+		c, err := row.DecodeChunk(b)
 		if err != nil {
 			return nil, err
 		}
-		return c.encode(nil), nil
+		return c.Encode(nil), nil
 	},
 	"session": func(b []byte) ([]byte, error) {
-		s, err := decodeSession(3, b)
+		s, err := row.DecodeSession(3, b)
 		if err != nil {
 			return nil, err
 		}
-		return encodeSession(nil, s), nil
+		return row.EncodeSession(nil, s), nil
 	},
 	"tally": func(b []byte) ([]byte, error) {
-		v, err := decodeTally(b)
+		v, err := row.DecodeTally(b)
 		if err != nil {
 			return nil, err
 		}
-		return v.encode(nil), nil
+		return v.Encode(nil), nil
 	},
 	"counters": func(b []byte) ([]byte, error) {
-		v, err := decodeCounters(b)
-		return v.encode(nil), err
+		v, err := row.DecodeCounters(b)
+		return v.Encode(nil), err
 	},
 	"cluster": func(b []byte) ([]byte, error) {
-		v, err := decodeCluster(b)
-		return v.encode(nil), err
+		v, err := row.DecodeCluster(b)
+		return v.Encode(nil), err
 	},
 	"server": func(b []byte) ([]byte, error) {
-		v, err := decodeServer(3, b)
-		return encodeServer(nil, &v), err
+		v, err := row.DecodeServer(3, b)
+		return row.EncodeServer(nil, &v), err
 	},
 	"home": func(b []byte) ([]byte, error) {
-		v, err := decodeHome(b)
-		return encodeHome(nil, v), err
+		v, err := row.DecodeHome(b)
+		return row.EncodeHome(nil, v), err
 	},
 	"number": func(b []byte) ([]byte, error) {
-		v, err := decodeNumber("nonce", b)
-		return encodeNumber(nil, v), err
+		v, err := row.DecodeNumber("nonce", b)
+		return row.EncodeNumber(nil, v), err
 	},
 	"job": func(b []byte) ([]byte, error) {
-		j, err := decodeJob(3, b)
-		return j.encode(nil), err
+		j, err := row.DecodeJob(3, b)
+		return j.Encode(nil), err
 	},
 	"entry": func(b []byte) ([]byte, error) {
-		e, err := decodeEntry(key2(kindEntry, 1, 2), b)
-		return append(binary.AppendUvarint([]byte{rowVersion}, e.Revision), e.Value...), err
+		e, err := row.DecodeEntry(row.Key2(row.KindEntry, 1, 2), b)
+		return append(binary.AppendUvarint([]byte{row.Version}, e.Revision), e.Value...), err
 	},
 	"master": func(b []byte) ([]byte, error) {
-		v, err := decodeMaster(3, b)
-		return encodeMaster(nil, v), err
+		v, err := row.DecodeMaster(3, b)
+		return row.EncodeMaster(nil, v), err
 	},
 	"xattr": func(b []byte) ([]byte, error) {
-		v, err := decodeXattr(b)
-		return append([]byte{rowVersion}, v...), err
+		v, err := row.DecodeXattr(b)
+		return append([]byte{row.Version}, v...), err
 	},
 	"locks": func(b []byte) ([]byte, error) {
-		ls, err := decodeLocks(b)
-		return encodeLocks(nil, ls), err
+		ls, err := row.DecodeLocks(b)
+		return row.EncodeLocks(nil, ls), err
 	},
 	"reply": func(b []byte) ([]byte, error) {
-		r, err := decodeReply(b)
-		return encodeReply(nil, &r), err
+		r, err := row.DecodeReply(b)
+		return row.EncodeReply(nil, &r), err
 	},
 }
 
 func samples() map[string][][]byte {
 	t := dfs.Time{Sec: -5, Nsec: 999_999_999}
-	full := inode{
+	full := row.Inode{
 		Attr: dfs.Attr{Ino: 5, Mode: dfs.TypeLink | 0o777, Nlink: 1, UID: 1, GID: 1<<32 - 1, Rdev: 3, Layout: dfs.DefaultLayout, Size: 4,
 			Alloc: 1 << 60, Atime: t, Mtime: dfs.Time{Sec: 1}, Ctime: dfs.Time{Sec: 1 << 40}, Btime: dfs.Time{Nsec: 1}, Change: 9, Flags: 1, XattrBytes: 12},
-		parent: 1, body: 77, target: "link", writer: writer{3, 1 << 40},
+		Parent: 1, Body: 77, Target: "link", Writer: row.Writer{Session: 3, Seq: 1 << 40},
 	}
 	s := Session{Nonce: 1 << 63, Host: "h", Mountpoint: "/m", Version: "v", Opened: t}
-	reply := Reply{Errno: dfs.ENOENT, Attr: &full.Attr, Existed: true, StaleMap: true, Session: 3, Inodes: Range{1, 2}, Chunks: Range{3, 4},
+	reply := Reply{Errno: dfs.ENOENT, Attr: &full.Attr, Existed: true, StaleMap: true, Session: 3, Inodes: Range{From: 1, To: 2}, Chunks: Range{From: 3, To: 4},
 		Orphaned: []dfs.Ino{1, 2}, Skipped: []dfs.Ino{3}, Reaped: []dfs.Ino{4}, More: true, Dropped: []dfs.ChunkID{testChunk(4)}, Epoch: 7, Token: 8, Copied: 1 << 40}
 	return map[string][][]byte{
-		"inode":   {full.encode(nil), (&inode{Attr: dfs.Attr{Mode: dfs.TypeFile}}).encode(nil)},
-		"dentry":  {encodeDentries(nil, []dentry{{"a", 1, dfs.TypeDir, 0}, {strings.Repeat("n", 255), 1 << 50, dfs.TypeSocket, 255}})},
-		"extent":  {encodeExtent(nil, dfs.Extent{Off: 100, Len: 10, Chunk: testChunk(1), Record: 4096, RecordLen: 20, Start: 10})},
-		"chunk":   {(&chunk{owner: 3, present: 7, epoch: 2, committed: 8192, live: 1 << 40, sealed: true}).encode(nil)},
-		"session": {encodeSession(nil, &s)},
+		"inode":   {full.Encode(nil), (&row.Inode{Attr: dfs.Attr{Mode: dfs.TypeFile}}).Encode(nil)},
+		"dentry":  {row.EncodeDentries(nil, []row.Dentry{{Name: "a", Ino: 1, Mode: dfs.TypeDir, Slot: 0}, {Name: strings.Repeat("n", 255), Ino: 1 << 50, Mode: dfs.TypeSocket, Slot: 255}})},
+		"extent":  {row.EncodeExtent(nil, dfs.Extent{Off: 100, Len: 10, Chunk: testChunk(1), Record: 4096, RecordLen: 20, Start: 10})},
+		"chunk":   {(&row.ChunkState{Owner: 3, Present: 7, Epoch: 2, Committed: 8192, Live: 1 << 40, Sealed: true}).Encode(nil)},
+		"session": {row.EncodeSession(nil, &s)},
 		"tally": {
-			(&tally{1, 2, counts{-1, 2, -3, 1 << 50, 0}, []Range{{1, 5}, {9, 10}}, []Range{{1, 1 << 48}}, 0, false, 0, 0, 0}).encode(nil),
-			(&tally{1, 2, counts{-1, 2, -3, 1 << 50, 0}, nil, nil, dfs.ReadOnly | dfs.SquashRoot, false, 0, 0, 0}).encode(nil),
-			(&tally{1, 2, counts{}, nil, nil, 0, true, 0, 0, 0}).encode(nil),
-			(&tally{1, 2, counts{}, nil, nil, 0, false, 1 << 60, 0, 0}).encode(nil),
-			(&tally{1, 2, counts{}, nil, nil, dfs.ReadOnly, true, 7, 0, 0}).encode(nil),
-			(&tally{1, 2, counts{}, nil, nil, 0, false, 0, 0, 1 << 40}).encode(nil),
-			(&tally{phase: 3}).encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{Files: -1, Orphans: 2, Records: -3, Bytes: 1 << 50, Old: 0}, Inodes: []Range{{From: 1, To: 5}, {From: 9, To: 10}}, Chunks: []Range{{From: 1, To: 1 << 48}}, Restrict: 0, Intents: false, Void: 0, Phase: 0, Area: 0}).Encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{Files: -1, Orphans: 2, Records: -3, Bytes: 1 << 50, Old: 0}, Inodes: nil, Chunks: nil, Restrict: dfs.ReadOnly | dfs.SquashRoot, Intents: false, Void: 0, Phase: 0, Area: 0}).Encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{}, Inodes: nil, Chunks: nil, Restrict: 0, Intents: true, Void: 0, Phase: 0, Area: 0}).Encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{}, Inodes: nil, Chunks: nil, Restrict: 0, Intents: false, Void: 1 << 60, Phase: 0, Area: 0}).Encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{}, Inodes: nil, Chunks: nil, Restrict: dfs.ReadOnly, Intents: true, Void: 7, Phase: 0, Area: 0}).Encode(nil),
+			(&row.Tally{Acked: 1, Last: 2, Counts: row.Counts{}, Inodes: nil, Chunks: nil, Restrict: 0, Intents: false, Void: 0, Phase: 0, Area: 1 << 40}).Encode(nil),
+			(&row.Tally{Phase: 3}).Encode(nil),
 		},
-		"counters": {(&counters{1, 2, 3, 4, counts{-1, 2, -3, 1 << 50, 0}}).encode(nil)},
-		"cluster":  {(&cluster{id: 7, buckets: 1024, epoch: 3}).encode(nil), (&cluster{id: 7, buckets: 1024, epoch: 3, level: 2, program: "p"}).encode(nil)},
-		"server": {encodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Host: "h", Zone: "z", Weight: 9, State: dfs.ServerDrain}),
-			encodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Weight: 9, State: dfs.ServerUp, Weighted: true, Until: 1 << 40}),
-			encodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Weight: 9, State: dfs.ServerUp, Told: 1 << 20})},
-		"home":   {encodeHome(nil, []position{{1, 2}, {0, 0}, {1 << 63, 9}})},
-		"number": {encodeNumber(nil, 1<<63)},
-		"master": {encodeMaster(nil, Master{Name: "m", Addr: "a:1"})},
+		"counters": {(&row.Counters{NextIno: 1, NextChunk: 2, NextSession: 3, Sessions: 4, Counts: row.Counts{Files: -1, Orphans: 2, Records: -3, Bytes: 1 << 50, Old: 0}}).Encode(nil)},
+		"cluster":  {(&row.Cluster{ID: 7, Buckets: 1024, Epoch: 3}).Encode(nil), (&row.Cluster{ID: 7, Buckets: 1024, Epoch: 3, Level: 2, Program: "p"}).Encode(nil)},
+		"server": {row.EncodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Host: "h", Zone: "z", Weight: 9, State: dfs.ServerDrain}),
+			row.EncodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Weight: 9, State: dfs.ServerUp, Weighted: true, Until: 1 << 40}),
+			row.EncodeServer(nil, &dfs.Server{ID: 3, Name: "n", Addr: "a:1", Weight: 9, State: dfs.ServerUp, Told: 1 << 20})},
+		"home":   {row.EncodeHome(nil, []row.Position{{Server: 1, Since: 2}, {Server: 0, Since: 0}, {Server: 1 << 63, Since: 9}})},
+		"number": {row.EncodeNumber(nil, 1<<63)},
+		"master": {row.EncodeMaster(nil, Master{Name: "m", Addr: "a:1"})},
 		"job": {
-			(&Job{Revision: 1, Kind: JobConvert, State: JobRuns, Ino: 1 << 48, Path: "/a"}).encode(nil),
+			(&Job{Revision: 1, Kind: JobConvert, State: JobRuns, Ino: 1 << 48, Path: "/a"}).Encode(nil),
 			(&Job{Revision: 1 << 40, Kind: JobConvert, State: JobFailed, Ino: 9, Layout: dfs.DefaultLayout, Started: t, Ended: t, Counted: true,
-				Total: 1 << 50, Bytes: 1, Left: 2, Folders: 3, Files: 4, Changed: 5, Skipped: 6, Places: []Place{{1, 1 << 62}, {2, 0}}, Error: "e"}).encode(nil),
+				Total: 1 << 50, Bytes: 1, Left: 2, Folders: 3, Files: 4, Changed: 5, Skipped: 6, Places: []Place{{Ino: 1, Cookie: 1 << 62}, {Ino: 2, Cookie: 0}}, Error: "e"}).Encode(nil),
 		},
-		"xattr": {{rowVersion}, append([]byte{rowVersion}, "value"...)},
-		"locks": {encodeLocks(nil, dfs.Locks{
+		"xattr": {{row.Version}, append([]byte{row.Version}, "value"...)},
+		"locks": {row.EncodeLocks(nil, dfs.Locks{
 			{Kind: dfs.LockBytes, Type: dfs.LockShared, Owner: 1 << 63, File: 3, Start: 1, End: dfs.LockEnd, PID: 77, Mount: true},
 			{Kind: dfs.LockName, Type: dfs.LockAlone, Owner: 1, End: dfs.LockEnd, Token: 9, Name: "n"},
 		})},
-		"reply": {encodeReply(nil, &reply), encodeReply(nil, &Reply{})},
+		"reply": {row.EncodeReply(nil, &reply), row.EncodeReply(nil, &Reply{})},
 	}
 }
 
@@ -159,8 +161,8 @@ func TestRowsSurviveTheirCodec(t *testing.T) {
 
 func TestReplySurvivesItsCodec(t *testing.T) {
 	want := Reply{Errno: dfs.EEXIST, Attr: &dfs.Attr{Ino: 9, Mode: dfs.TypeFile | 0o644, Nlink: 2, Size: 10, Mtime: dfs.Time{Sec: 4}},
-		Existed: true, Orphaned: []dfs.Ino{3}, Dropped: []dfs.ChunkID{testChunk(1)}, Inodes: Range{4, 9}, Epoch: 3}
-	got, err := decodeReply(encodeReply(nil, &want))
+		Existed: true, Orphaned: []dfs.Ino{3}, Dropped: []dfs.ChunkID{testChunk(1)}, Inodes: Range{From: 4, To: 9}, Epoch: 3}
+	got, err := row.DecodeReply(row.EncodeReply(nil, &want))
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v, %v, want %+v", got, err, want)
 	}
@@ -202,17 +204,17 @@ func FuzzRows(f *testing.F) {
 
 func TestKeysKeepTheOrderOfNumbers(t *testing.T) {
 	for _, pair := range [][2][]byte{
-		{key1(kindInode, 1), key1(kindInode, 256)},
-		{key1(kindInode, 1<<64-1), after(kindInode, 1<<64-1)},
-		{key2(kindExtent, 1, 1<<64-1), after(kindExtent, 1)},
-		{after(kindExtent, 1), key2(kindExtent, 2, 1)},
-		{xattrKey(7, "user.\xff\xff"), after(kindXattr, 7)},
+		{row.Key1(row.KindInode, 1), row.Key1(row.KindInode, 256)},
+		{row.Key1(row.KindInode, 1<<64-1), row.After(row.KindInode, 1<<64-1)},
+		{row.Key2(row.KindExtent, 1, 1<<64-1), row.After(row.KindExtent, 1)},
+		{row.After(row.KindExtent, 1), row.Key2(row.KindExtent, 2, 1)},
+		{row.XattrKey(7, "user.\xff\xff"), row.After(row.KindXattr, 7)},
 	} {
 		if bytes.Compare(pair[0], pair[1]) >= 0 {
 			t.Errorf("%x is not before %x", pair[0], pair[1])
 		}
 	}
-	if number(key2(kindReply, 3, 4), 1) != 4 || number(key2(kindReply, 3, 4), 0) != 3 {
+	if row.Number(row.Key2(row.KindReply, 3, 4), 1) != 4 || row.Number(row.Key2(row.KindReply, 3, 4), 0) != 3 {
 		t.Error("numbers do not come out of a key as they went in")
 	}
 }
@@ -220,7 +222,7 @@ func TestKeysKeepTheOrderOfNumbers(t *testing.T) {
 // TestNameHashIsFixed: the hash is part of the disk format.
 func TestNameHashIsFixed(t *testing.T) {
 	for name, want := range map[string]uint64{"a": 0x654bc089650dde, "Makefile": 0x3b7683a54982e0} {
-		if got := hashName(name); got != want {
+		if got := row.HashName(name); got != want {
 			t.Errorf("%q: %#x, want %#x", name, got, want)
 		}
 	}

@@ -7,46 +7,32 @@ import (
 	"iter"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
-// A series is a row of an extent that goes on behind the end of its record, in the next full records of its chunk. So a
-// file that was written in order has one row for each chunk. Only rows are series: clients send and get one extent
-// for each record.
-
-// SeriesRecords is how many records' worth of bytes a series has at most.
-const SeriesRecords = 64
-
-// seriesBytes is the length of the longest row.
-const seriesBytes = SeriesRecords * dfs.RecordBytes
-
-// IsSeries reports whether a row has bytes of several records.
-func IsSeries(e dfs.Extent) bool {
-	return e.RecordLen == dfs.RecordBytes && e.Start < e.RecordLen && e.Len > e.RecordLen-e.Start && e.Len <= seriesBytes
-}
-
 // Records returns the extents of a row, one for each record.
-func Records(row dfs.Extent) iter.Seq[dfs.Extent] {
+func Records(stored dfs.Extent) iter.Seq[dfs.Extent] {
 	return func(yield func(dfs.Extent) bool) {
-		e := row
-		for IsSeries(e) {
+		e := stored
+		for row.IsSeries(e) {
 			next := e.Off + uint64(e.RecordLen-e.Start)
-			if !yield(head(e, next)) {
+			if !yield(Head(e, next)) {
 				return
 			}
-			e = tail(e, next)
+			e = Tail(e, next)
 		}
 		yield(e)
 	}
 }
 
-// eachRecord calls fn for the extents of an encoded row, until fn fails.
-func eachRecord(k, row []byte, fn func(body dfs.Ino, e dfs.Extent) error) error {
-	whole, err := decodeExtent(number(k, 1), row)
+// EachRecord calls fn for the extents of an encoded row, until fn fails.
+func EachRecord(k, stored []byte, fn func(body dfs.Ino, e dfs.Extent) error) error {
+	whole, err := row.DecodeExtent(row.Number(k, 1), stored)
 	if err != nil {
 		return err
 	}
 	for e := range Records(whole) {
-		if err := fn(dfs.Ino(number(k, 0)), e); err != nil {
+		if err := fn(dfs.Ino(row.Number(k, 0)), e); err != nil {
 			return err
 		}
 	}
@@ -59,7 +45,7 @@ func fullRecordSpace(id dfs.ChunkID) uint32 {
 }
 
 // seriesWith returns the row before e, made longer by e. ok is false unless e is the next full record of that row.
-func (tx *tx) seriesWith(in *inode, e dfs.Extent) (series dfs.Extent, ok bool, err error) {
+func (tx *tx) seriesWith(in *row.Inode, e dfs.Extent) (series dfs.Extent, ok bool, err error) {
 	if tx.memo.level < ScaleLevel || e.Off == 0 || e.RecordLen != dfs.RecordBytes || e.Start != 0 || e.Len < e.RecordLen {
 		return e, false, nil
 	}
@@ -68,28 +54,28 @@ func (tx *tx) seriesWith(in *inode, e dfs.Extent) (series dfs.Extent, ok bool, e
 		return e, false, err
 	}
 	series.Len += e.Len
-	return series, IsSeries(series) && tail(series, e.Off) == e, nil
+	return series, row.IsSeries(series) && Tail(series, e.Off) == e, nil
 }
 
 // extend returns the row to write for a new extent. A row that a snapshot has does not grow: all of it would become history.
-func (tx *tx) extend(in *inode, e dfs.Extent) (dfs.Extent, error) {
+func (tx *tx) extend(in *row.Inode, e dfs.Extent) (dfs.Extent, error) {
 	series, ok, err := tx.seriesWith(in, e)
 	if !ok {
 		return e, err
 	}
 	if tx.keeper != nil {
 		born, err := tx.bornOfExtent(in, series.Off)
-		_, newest, holderErr := tx.keeper.newestHolder(key2(kindExtent, in.bodyOf(), series.Off))
+		_, newest, holderErr := tx.keeper.newestHolder(row.Key2(row.KindExtent, in.BodyOf(), series.Off))
 		if err = cmp.Or(err, holderErr); err != nil || born < newest {
 			return e, err
 		}
 	}
-	tx.memo.joined.note(in.bodyOf(), series.Off)
+	tx.memo.joined.note(in.BodyOf(), series.Off)
 	return series, nil
 }
 
 // extendInPlace joins the row of a moved extent to the row before it, if the same snapshots have both.
-func (tx *tx) extendInPlace(in *inode, e dfs.Extent) error {
+func (tx *tx) extendInPlace(in *row.Inode, e dfs.Extent) error {
 	series, ok, err := tx.seriesWith(in, e)
 	if !ok {
 		return err
@@ -99,28 +85,28 @@ func (tx *tx) extendInPlace(in *inode, e dfs.Extent) error {
 	if err = cmp.Or(err, ownErr); err != nil || born != own {
 		return err
 	}
-	err = tx.keeper.put(tx.extentKey(in, series.Off), born, encodeExtent(tx.value[:0], series))
+	err = tx.keeper.put(tx.extentKey(in, series.Off), born, row.EncodeExtent(tx.value[:0], series))
 	return errors.Join(err, tx.plain().Delete(tx.extentKey(in, e.Off)))
 }
 
-func (tx *tx) bornOfExtent(in *inode, off uint64) (uint64, error) {
-	row, err := tx.t.Get(tx.extentKey(in, off))
-	born, _ := cutBorn(row)
+func (tx *tx) bornOfExtent(in *row.Inode, off uint64) (uint64, error) {
+	stored, err := tx.t.Get(tx.extentKey(in, off))
+	born, _ := row.CutBorn(stored)
 	return born, err
 }
 
 // divide gives each record of a series a row of its own, for the same snapshots. last is that of an old row, or 0.
-func (tx *tx) divide(row keyed, last uint64) error {
-	born, _ := cutBorn(row.row)
-	return eachRecord(row.k, row.row, func(body dfs.Ino, e dfs.Extent) error {
-		k := key2(kindExtent, uint64(body), e.Off)
+func (tx *tx) divide(stored row.Keyed, last uint64) error {
+	born, _ := row.CutBorn(stored.Row)
+	return EachRecord(stored.K, stored.Row, func(body dfs.Ino, e dfs.Extent) error {
+		k := row.Key2(row.KindExtent, uint64(body), e.Off)
 		if last == 0 {
-			return tx.setInPlace(k, row.row, e)
+			return tx.setInPlace(k, stored.Row, e)
 		}
-		err := tx.setInPlace(oldKey(k, last), row.row, e)
-		if bytes.Equal(k, row.k) {
+		err := tx.setInPlace(row.OldKey(k, last), stored.Row, e)
+		if bytes.Equal(k, stored.K) {
 			return err
 		}
-		return errors.Join(err, tx.t.Set(indexKey(k, last, row.row), encodeNumber(nil, born)))
+		return errors.Join(err, tx.t.Set(row.IndexKey(k, last, stored.Row), row.EncodeNumber(nil, born)))
 	})
 }

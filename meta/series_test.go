@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 // cell is the unit in which streams writes and cuts.
@@ -22,7 +25,7 @@ type streams struct {
 }
 
 func newStreams(t *testing.T, level uint32, files int) *streams {
-	s := &streams{bench: newBench(t), chunk: 1, record: firstRecord, cells: map[place]int{}}
+	s := &streams{bench: newBench(t), chunk: 1, record: FirstRecord, cells: map[place]int{}}
 	s.own(&SetLevel{Level: level})
 	for i := range files {
 		s.do(&Create{Parent: dfs.RootIno, Name: fmt.Sprint(i), Ino: dfs.FirstIno + dfs.Ino(i), Mode: dfs.TypeFile | 0o644})
@@ -32,9 +35,9 @@ func newStreams(t *testing.T, level uint32, files int) *streams {
 
 // write commits one record with these cells, or with new ones.
 func (s *streams) write(f FileCommit, off uint64, cells []int) {
-	space := fullRecordSpace(testChunk(1))
+	space := FullRecordSpace(testChunk(1))
 	if s.record+space > dfs.ChunkBytes {
-		s.chunk, s.record = s.chunk+1, firstRecord
+		s.chunk, s.record = s.chunk+1, FirstRecord
 	}
 	id := testChunk(s.chunk)
 	for i := range 4 {
@@ -158,7 +161,7 @@ func TestSeriesChangeNothingThatClientsSee(t *testing.T) {
 				snapshots = slices.Delete(snapshots, int(n%4), int(n%4)+1)
 			}
 			rows, _ := series.extentRows()
-			if rows = slices.DeleteFunc(rows, func(r ExtentRow) bool { return !IsSeries(r.Extent) }); kind > 7 && len(rows) > 0 {
+			if rows = slices.DeleteFunc(rows, func(r ExtentRow) bool { return !row.IsSeries(r.Extent) }); kind > 7 && len(rows) > 0 {
 				whole := rows[rng.IntN(len(rows))]
 				series.own(&Repoint{Holder: holder, Rows: []Repointed{{ExtentRow: whole}}})
 				for e := range Records(whole.Extent) {
@@ -181,7 +184,7 @@ func TestSeriesChangeNothingThatClientsSee(t *testing.T) {
 					}
 				}
 			}
-			if problems := series.view().Check(); len(problems) > 0 {
+			if problems := query.CheckView(series.view()); len(problems) > 0 {
 				t.Fatalf("seed %d, step %d: %v", seed, step, problems)
 			}
 		}

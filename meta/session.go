@@ -4,13 +4,7 @@ import (
 	"slices"
 
 	"dfs"
-)
-
-// Sizes of grants. The first grant of inode numbers is small, because most sessions only read.
-const (
-	inodesFirst = 16
-	inodesGrant = 4096
-	chunksGrant = 64
+	"dfs/meta/row"
 )
 
 // rangesMax is how many ranges of each sort a session keeps. It may no longer use the rest of older ones.
@@ -25,49 +19,44 @@ func (o *GrantIDs) apply(tx *tx) (Reply, error) {
 	}
 	var inodes, chunks uint64
 	if o.Inodes {
-		inodes = inodesGrant
+		inodes = row.InodesGrant
 	}
 	if o.Chunks {
-		chunks = chunksGrant
+		chunks = row.ChunksGrant
 	}
 	return tx.grant(tx.tally, inodes, chunks)
 }
 
 // grant gives a session numbers that no session had before.
-func (tx *tx) grant(t *tally, inodes, chunks uint64) (Reply, error) {
-	c, err := tx.v.counters()
+func (tx *tx) grant(t *row.Tally, inodes, chunks uint64) (Reply, error) {
+	c, err := tx.v.CountersRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	if c.nextIno+inodes > inodesEnd || c.nextChunk+chunks > 1<<dfs.ChunkSeqBits {
+	if c.NextIno+inodes > inodesEnd || c.NextChunk+chunks > 1<<dfs.ChunkSeqBits {
 		return Reply{}, dfs.ENOSPC
 	}
 	var rep Reply
 	if inodes > 0 {
-		rep.Inodes = Range{c.nextIno, c.nextIno + inodes}
-		t.inodes = addRange(t.inodes, rep.Inodes)
-		c.nextIno += inodes
+		rep.Inodes = Range{From: c.NextIno, To: c.NextIno + inodes}
+		t.Inodes = addRange(t.Inodes, rep.Inodes)
+		c.NextIno += inodes
 	}
 	if chunks > 0 {
-		rep.Chunks = Range{c.nextChunk, c.nextChunk + chunks}
-		t.chunks = addRange(t.chunks, rep.Chunks)
-		c.nextChunk += chunks
+		rep.Chunks = Range{From: c.NextChunk, To: c.NextChunk + chunks}
+		t.Chunks = addRange(t.Chunks, rep.Chunks)
+		c.NextChunk += chunks
 	}
-	return rep, tx.t.Set(key0(kindCounters), c.encode(nil))
+	return rep, tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil))
 }
 
 // NextChunk returns the lowest sequence number of a chunk that no session was given.
 func (v View) NextChunk() (uint64, error) {
-	c, err := v.counters()
+	c, err := v.CountersRow()
 	if err != nil {
 		return 0, err
 	}
-	return c.nextChunk, nil
-}
-
-// HasFirstInodesOnly reports whether a session has got no inode numbers since it was opened.
-func (s *Session) HasFirstInodesOnly() bool {
-	return len(s.Inodes) == 1 && s.Inodes[0].Len() == inodesFirst
+	return c.NextChunk, nil
 }
 
 // addRange adds a range above all others.
@@ -82,8 +71,8 @@ func addRange(list []Range, r Range) []Range {
 
 // Ended reports whether there was such a session, and is none now. No session gets its id again.
 func (v View) Ended(id dfs.SessionID) (bool, error) {
-	c, err := v.counters()
-	if err != nil || id == 0 || uint64(id) >= c.nextSession {
+	c, err := v.CountersRow()
+	if err != nil || id == 0 || uint64(id) >= c.NextSession {
 		return false, err
 	}
 	t, err := v.tally(id)
@@ -94,32 +83,32 @@ func (v View) Ended(id dfs.SessionID) (bool, error) {
 func (v View) Writes(id dfs.SessionID, chunk dfs.ChunkID) (bool, error) {
 	c, err := v.chunk(chunk)
 	if err != nil || c != nil {
-		return c != nil && c.owner == id, err
+		return c != nil && c.Owner == id, err
 	}
 	t, err := v.tally(id)
 	if err != nil || t == nil {
 		return false, err
 	}
-	return slices.ContainsFunc(t.chunks, func(r Range) bool { return r.Contains(chunk.Seq()) }), nil
+	return slices.ContainsFunc(t.Chunks, func(r Range) bool { return r.Contains(chunk.Seq()) }), nil
 }
 
 // takeChunk takes a number from those that the session may use for chunks; false when it is not among them.
 func (tx *tx) takeChunk(seq uint64) bool {
 	t := tx.tally
-	for i, r := range t.chunks {
+	for i, r := range t.Chunks {
 		if !r.Contains(seq) {
 			continue
 		}
 		var list []Range // a new slice, because the command may still be refused
-		list = append(list, t.chunks[:i]...)
+		list = append(list, t.Chunks[:i]...)
 		if r.From < seq {
-			list = append(list, Range{r.From, seq})
+			list = append(list, Range{From: r.From, To: seq})
 		}
 		if seq+1 < r.To {
-			list = append(list, Range{seq + 1, r.To})
+			list = append(list, Range{From: seq + 1, To: r.To})
 		}
-		list = append(list, t.chunks[i+1:]...)
-		t.chunks = list[max(0, len(list)-rangesMax):]
+		list = append(list, t.Chunks[i+1:]...)
+		t.Chunks = list[max(0, len(list)-rangesMax):]
 		return true
 	}
 	return false
@@ -132,10 +121,10 @@ func (o *OpenSession) apply(tx *tx) (Reply, error) {
 	if o.Restrict&^(dfs.ReadOnly|dfs.SquashRoot) != 0 {
 		return Reply{}, dfs.EINVAL // of a later version: the session must not seem to have it
 	}
-	if o.Nonce == 0 || len(o.Host) > hostMax || len(o.Mountpoint) > hostMax || len(o.Version) > hostMax {
+	if o.Nonce == 0 || len(o.Host) > row.HostMax || len(o.Mountpoint) > row.HostMax || len(o.Version) > row.HostMax {
 		return Reply{}, dfs.EINVAL
 	}
-	nonceKey := key1(kindNonce, o.Nonce)
+	nonceKey := row.Key1(row.KindNonce, o.Nonce)
 	b, err := tx.t.Get(nonceKey)
 	if err != nil {
 		return Reply{}, err
@@ -157,39 +146,39 @@ func (o *OpenSession) apply(tx *tx) (Reply, error) {
 			return Reply{}, dfs.EAGAIN
 		}
 	}
-	c, err := tx.v.counters()
+	c, err := tx.v.CountersRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	t := tally{restrict: o.Restrict, area: o.Area}
-	rep, err := tx.grant(&t, inodesFirst, chunksGrant)
+	t := row.Tally{Restrict: o.Restrict, Area: o.Area}
+	rep, err := tx.grant(&t, row.InodesFirst, row.ChunksGrant)
 	if err != nil {
 		return Reply{}, err
 	}
-	if c, err = tx.v.counters(); err != nil {
+	if c, err = tx.v.CountersRow(); err != nil {
 		return Reply{}, err
 	}
-	rep.Session = dfs.SessionID(c.nextSession)
-	c.nextSession++
-	c.sessions++
-	if err := tx.t.Set(key0(kindCounters), c.encode(nil)); err != nil {
+	rep.Session = dfs.SessionID(c.NextSession)
+	c.NextSession++
+	c.Sessions++
+	if err := tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil)); err != nil {
 		return Reply{}, err
 	}
 	id := uint64(rep.Session)
 	s := Session{Nonce: o.Nonce, Host: o.Host, Mountpoint: o.Mountpoint, Version: o.Version, Opened: tx.c.Time}
-	if err := tx.t.Set(key1(kindSession, id), encodeSession(nil, &s)); err != nil {
+	if err := tx.t.Set(row.Key1(row.KindSession, id), row.EncodeSession(nil, &s)); err != nil {
 		return Reply{}, err
 	}
-	if err := tx.t.Set(key1(kindTally, id), t.encode(nil)); err != nil {
+	if err := tx.t.Set(row.Key1(row.KindTally, id), t.Encode(nil)); err != nil {
 		return Reply{}, err
 	}
-	return rep, tx.t.Set(nonceKey, encodeNumber(nil, id))
+	return rep, tx.t.Set(nonceKey, row.EncodeNumber(nil, id))
 }
 
 // again answers a nonce that has a session already. The client did not get the first answer, so it has used none of
 // its numbers.
 func (o *OpenSession) again(tx *tx, b []byte) (Reply, error) {
-	id, err := decodeNumber("nonce", b)
+	id, err := row.DecodeNumber("nonce", b)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -198,11 +187,11 @@ func (o *OpenSession) again(tx *tx, b []byte) (Reply, error) {
 		return Reply{}, err
 	}
 	rep := Reply{Session: dfs.SessionID(id)}
-	if t != nil && len(t.inodes) > 0 {
-		rep.Inodes = t.inodes[len(t.inodes)-1]
+	if t != nil && len(t.Inodes) > 0 {
+		rep.Inodes = t.Inodes[len(t.Inodes)-1]
 	}
-	if t != nil && len(t.chunks) > 0 {
-		rep.Chunks = t.chunks[len(t.chunks)-1]
+	if t != nil && len(t.Chunks) > 0 {
+		rep.Chunks = t.Chunks[len(t.Chunks)-1]
 	}
 	return rep, nil
 }
@@ -222,13 +211,13 @@ func (o *CloseSession) apply(tx *tx) (Reply, error) {
 	if err != nil || t == nil {
 		return Reply{}, err
 	}
-	c, err := tx.v.counters()
+	c, err := tx.v.CountersRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	c.add(t.counts)
-	c.sessions--
-	if err := tx.t.Set(key0(kindCounters), c.encode(nil)); err != nil {
+	c.Add(t.Counts)
+	c.Sessions--
+	if err := tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil)); err != nil {
 		return Reply{}, err
 	}
 	if err := tx.sealAll(s.ID); err != nil {
@@ -237,10 +226,10 @@ func (o *CloseSession) apply(tx *tx) (Reply, error) {
 	if err := tx.unlockAll(s.ID); err != nil {
 		return Reply{}, err
 	}
-	if err := tx.deleteRows(key1(kindReply, id), after(kindReply, id)); err != nil {
+	if err := tx.deleteRows(row.Key1(row.KindReply, id), row.After(row.KindReply, id)); err != nil {
 		return Reply{}, err
 	}
-	for _, k := range [...][]byte{key1(kindTally, id), key1(kindNonce, s.Nonce), key1(kindSession, id)} {
+	for _, k := range [...][]byte{row.Key1(row.KindTally, id), row.Key1(row.KindNonce, s.Nonce), row.Key1(row.KindSession, id)} {
 		if err := tx.t.Delete(k); err != nil {
 			return Reply{}, err
 		}
@@ -264,22 +253,16 @@ func (o *VoidLeases) apply(tx *tx) (Reply, error) {
 		if err != nil {
 			return Reply{}, err
 		}
-		if t == nil || t.void >= o.Term {
+		if t == nil || t.Void >= o.Term {
 			continue
 		}
-		t.void = o.Term
-		if err := tx.t.Set(key1(kindTally, uint64(id)), t.encode(nil)); err != nil {
+		t.Void = o.Term
+		if err := tx.t.Set(row.Key1(row.KindTally, uint64(id)), t.Encode(nil)); err != nil {
 			return Reply{}, err
 		}
 	}
 	return Reply{}, nil
 }
-
-// Phase counts how often a session has begun to rest, and has woken. It only grows, so a late request changes nothing.
-type Phase uint64
-
-// Rests reports whether the session has no leases, and has sent all its changes. A new leader does not wait for it.
-func (p Phase) Rests() bool { return p%2 == 1 }
 
 // SetPhase notes that a session rests, or has woken. It succeeds for a session that is gone, or in a later phase.
 type SetPhase struct {
@@ -292,11 +275,11 @@ func (o *SetPhase) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	t, err := tx.v.tally(o.Session)
-	if err != nil || t == nil || t.phase >= o.Phase {
+	if err != nil || t == nil || t.Phase >= o.Phase {
 		return Reply{}, err
 	}
-	t.phase = o.Phase
-	return Reply{}, tx.t.Set(key1(kindTally, uint64(o.Session)), t.encode(nil))
+	t.Phase = o.Phase
+	return Reply{}, tx.t.Set(row.Key1(row.KindTally, uint64(o.Session)), t.Encode(nil))
 }
 
 // sealAll seals the chunks that the session was writing, because no other session writes them.
@@ -311,7 +294,7 @@ func (tx *tx) sealAll(id dfs.SessionID) error {
 			return err
 		}
 		if c != nil {
-			c.sealed, c.dirty = true, true
+			c.Sealed, c.Dirty = true, true
 		}
 	}
 	return nil

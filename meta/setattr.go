@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // apply checks in the order of notify_change and setattr_prepare on Linux. A system call sets one thing at a time.
 // Several at once take effect together, or not at all.
@@ -17,7 +20,7 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	}
 	o.setOwner(in, &tx.c.Cred)
 	if o.Mode != nil || o.UID != nil || o.GID != nil {
-		in.keepFolder()
+		in.KeepFolder()
 	}
 	if o.Mode != nil {
 		if err := tx.chmodACL(in); err != nil {
@@ -31,13 +34,13 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	}
 	if o.Size != nil {
 		// The data of a copy may be uncommitted. But tar gives a new file its attributes before it opens it.
-		if *o.Size == 0 && (in.Size > 0 || in.s3.digest.ETag != "" || in.s3.digestRow && in.Mtime != in.Btime) {
+		if *o.Size == 0 && (in.Size > 0 || in.S3.Digest.ETag != "" || in.S3.DigestRow && in.Mtime != in.Btime) {
 			if err := tx.dropDataXattrs(in, dataXattrs[:]...); err != nil {
 				return Reply{}, err
 			}
 		}
 		if *o.Size != in.Size {
-			in.newBytes()
+			in.NewBytes()
 		}
 		if err := tx.truncate(in, *o.Size); err != nil {
 			return Reply{}, err
@@ -54,7 +57,7 @@ func (o *SetAttr) changes() bool {
 		o.Atime != nil || o.Mtime != nil || o.AtimeNow || o.MtimeNow || o.KillSuid
 }
 
-func (o *SetAttr) check(v View, in *inode, cred *dfs.Cred) error {
+func (o *SetAttr) check(v View, in *row.Inode, cred *dfs.Cred) error {
 	if o.Size != nil {
 		switch {
 		case in.IsDir():
@@ -65,7 +68,7 @@ func (o *SetAttr) check(v View, in *inode, cred *dfs.Cred) error {
 			return dfs.EFBIG
 		}
 		if !o.Handle {
-			if err := v.may(in, cred, mayWrite); err != nil {
+			if err := v.May(in, cred, MayWrite); err != nil {
 				return err
 			}
 		}
@@ -81,13 +84,13 @@ func (o *SetAttr) check(v View, in *inode, cred *dfs.Cred) error {
 	if cred.Checked || root(cred) {
 		return nil
 	}
-	if o.UID != nil && (!in.owns(cred) || *o.UID != in.UID) {
+	if o.UID != nil && (!Owns(in, cred) || *o.UID != in.UID) {
 		return dfs.EPERM
 	}
-	if o.GID != nil && (!in.owns(cred) || *o.GID != in.GID && !inGroup(cred, *o.GID)) {
+	if o.GID != nil && (!Owns(in, cred) || *o.GID != in.GID && !inGroup(cred, *o.GID)) {
 		return dfs.EPERM
 	}
-	if o.Mode != nil && !in.owns(cred) {
+	if o.Mode != nil && !Owns(in, cred) {
 		return dfs.EPERM
 	}
 	return o.checkTimes(v, in, cred)
@@ -95,20 +98,20 @@ func (o *SetAttr) check(v View, in *inode, cred *dfs.Cred) error {
 
 // checkTimes checks permissions: setting both times to now needs the permission to write, and anything else needs
 // the owner.
-func (o *SetAttr) checkTimes(v View, in *inode, cred *dfs.Cred) error {
+func (o *SetAttr) checkTimes(v View, in *row.Inode, cred *dfs.Cred) error {
 	atime, mtime := o.AtimeNow || o.Atime != nil, o.MtimeNow || o.Mtime != nil
 	switch {
-	case !atime && !mtime || in.owns(cred):
+	case !atime && !mtime || Owns(in, cred):
 		return nil
 	case o.AtimeNow && o.MtimeNow:
-		return v.may(in, cred, mayWrite)
+		return v.May(in, cred, MayWrite)
 	}
 	return dfs.EPERM
 }
 
 // setOwner sets mode, owner and group. It removes the set-id bits that must not survive a change of owner or
 // content.
-func (o *SetAttr) setOwner(in *inode, cred *dfs.Cred) {
+func (o *SetAttr) setOwner(in *row.Inode, cred *dfs.Cred) {
 	unprivileged := !cred.Checked && !root(cred)
 	owner := o.UID != nil || o.GID != nil
 	if o.UID != nil {
@@ -121,14 +124,14 @@ func (o *SetAttr) setOwner(in *inode, cred *dfs.Cred) {
 		in.KillSuid()
 	}
 	if o.Mode != nil {
-		in.Mode = in.Mode&dfs.TypeMask | *o.Mode&modePerm
+		in.Mode = in.Mode&dfs.TypeMask | *o.Mode&ModePerm
 		if unprivileged && !inGroup(cred, in.GID) {
 			in.Mode &^= modeSetgid
 		}
 	}
 }
 
-func (o *SetAttr) setTimes(in *inode, now dfs.Time) {
+func (o *SetAttr) setTimes(in *row.Inode, now dfs.Time) {
 	switch {
 	case o.AtimeNow:
 		in.Atime = now

@@ -7,28 +7,28 @@ func (o *SetPresent) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return Reply{}, err
 	}
 	set := func(id dfs.ChunkID, have bool) error {
 		c, err := tx.chunk(id)
-		if err != nil || c == nil || have && !c.sealed {
+		if err != nil || c == nil || have && !c.Sealed {
 			return err
 		}
-		home, err := tx.v.home(id.PG(cl.buckets))
+		home, err := tx.v.home(id.PG(cl.Buckets))
 		if err != nil {
 			return err
 		}
 		for i, p := range home {
-			if p.server != o.Server {
+			if p.Server != o.Server {
 				continue
 			}
-			mask := c.presentNow(home) &^ (1 << i)
+			mask := c.PresentNow(home) &^ (1 << i)
 			if have {
 				mask |= 1 << i
 			}
-			c.present, c.epoch, c.dirty = mask, cl.epoch, true
+			c.Present, c.Epoch, c.Dirty = mask, cl.Epoch, true
 		}
 		return nil
 	}

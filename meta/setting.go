@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/row"
+)
 
 // ClockStepsSetting has the jumps of the cluster's time: see guard.Steps. Only the leader sets it.
 const ClockStepsSetting = "clock-steps"
@@ -19,36 +22,28 @@ func (o *SetConfig) apply(tx *tx) (Reply, error) {
 	if o.Name == "" || len(o.Name) > dfs.SettingNameMax || len(o.Value) > dfs.SettingValueMax {
 		return Reply{}, dfs.EINVAL
 	}
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return Reply{}, err
 	}
-	cl.epoch++
-	k := settingKey(o.Name)
+	cl.Epoch++
+	k := row.SettingKey(o.Name)
 	if o.Value == "" {
 		err = tx.t.Delete(k)
 	} else {
-		err = tx.t.Set(k, appendString([]byte{rowVersion}, o.Value))
+		err = tx.t.Set(k, row.AppendString([]byte{row.Version}, o.Value))
 	}
 	if err != nil {
 		return Reply{}, err
 	}
-	return Reply{Epoch: cl.epoch}, tx.t.Set(key0(kindCluster), cl.encode(nil))
-}
-
-func settingKey(name string) []byte { return append(key0(kindSetting), name...) }
-
-func decodeSetting(b []byte) (string, error) {
-	d := decode("setting", b)
-	v := d.String(dfs.SettingValueMax)
-	return v, d.Done()
+	return Reply{Epoch: cl.Epoch}, tx.t.Set(row.Key0(row.KindCluster), cl.Encode(nil))
 }
 
 // Config returns the settings that are not at their default, by name; nil when there are none.
 func (v View) Config() (map[string]string, error) {
 	var set map[string]string
-	err := v.r.Scan(key0(kindSetting), key0(kindSetting+1), func(k, b []byte) (bool, error) {
-		value, err := decodeSetting(b)
+	err := v.Rows.Scan(row.Key0(row.KindSetting), row.Key0(row.KindSetting+1), func(k, b []byte) (bool, error) {
+		value, err := row.DecodeSetting(b)
 		if set == nil {
 			set = map[string]string{}
 		}

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"maps"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 func TestSettingsArePartOfTheMap(t *testing.T) {

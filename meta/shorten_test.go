@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 // wanted is a Goal of so many bytes.
@@ -46,8 +48,8 @@ func (c *calendar) write(file dfs.Ino, off uint64, n int) {
 	c.commit(FileCommit{Ino: file}, off, make([]int, n))
 }
 
-func (c *calendar) holdings() *Holdings {
-	h, err := c.view().Holdings(0)
+func (c *calendar) holdings() *query.Holdings {
+	h, err := query.HoldingsOf(c.view(), 0)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -56,7 +58,7 @@ func (c *calendar) holdings() *Holdings {
 
 // take carries out a plan for so many bytes, and returns the bytes that it was to free.
 func (c *calendar) take(hour int, goal wanted) (freed uint64) {
-	cuts, err := c.holdings().Plan(Shortening{Now: c.at(hour), Floor: dfs.DefaultSnapshotFloor}, &goal)
+	cuts, err := c.holdings().Plan(query.Shortening{Now: c.at(hour), Floor: dfs.DefaultSnapshotFloor}, &goal)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -198,27 +200,27 @@ func TestHistoryOfTheCauseGoesFirst(t *testing.T) {
 }
 
 func TestSampleOfHistoryIsBounded(t *testing.T) {
-	const extents, batch = sampleRows / sampleShare * 5 / 4, 1024
+	const extents, batch = query.SampleRows / query.SampleShare * 5 / 4, 1024
 	c := newCalendar(t, Level)
 	file := c.make(dfs.RootIno, "f", dfs.TypeFile)
 	for off := uint64(0); off < 2*extents; off += 2 * batch {
 		f := FileCommit{Ino: file}
 		for i := range uint64(batch) {
-			f.Extents = append(f.Extents, dfs.Extent{Off: off + 2*i, Len: 1, Chunk: testChunk(1), Record: firstRecord, RecordLen: 1})
+			f.Extents = append(f.Extents, dfs.Extent{Off: off + 2*i, Len: 1, Chunk: testChunk(1), Record: FirstRecord, RecordLen: 1})
 		}
-		c.try(&Commit{Files: []FileCommit{f}, Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: 2 * firstRecord, Servers: allThree()}}})
+		c.try(&Commit{Files: []FileCommit{f}, Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: 2 * FirstRecord, Servers: allThree()}}})
 	}
 	c.scheduled(1)
 	c.try(&Unlink{Parent: dfs.RootIno, Name: "f"})
-	c.own(&Reap{Inodes: []dfs.Ino{file}, ExtentsMax: reapMost})
+	c.own(&Reap{Inodes: []dfs.Ino{file}, ExtentsMax: ReapMost})
 	h, goal := c.holdings(), wanted(1<<30)
-	cuts, err := h.Plan(Shortening{Now: c.at(2)}, &goal)
+	cuts, err := h.Plan(query.Shortening{Now: c.at(2)}, &goal)
 	if err != nil || h.Read >= extents || len(cuts) != 1 || cuts[0].Bytes != extents {
 		t.Errorf("after %d of %d rows: %+v, %v", h.Read, extents, cuts, err)
 	}
-	rows, err := c.view().RowHoldings(0)
+	rows, err := query.RowHoldings(c.view(), 0)
 	if goal = 100_000; err == nil {
-		_, err = rows.Plan(Shortening{Now: c.at(2)}, &goal)
+		_, err = rows.Plan(query.Shortening{Now: c.at(2)}, &goal)
 	}
 	if err != nil || !goal.Reached(false) {
 		t.Errorf("the rows would not make room on the masters: %d bytes are lacking, %v", goal, err)

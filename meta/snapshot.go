@@ -3,7 +3,6 @@ package meta
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"math"
 	"slices"
@@ -14,120 +13,31 @@ import (
 
 	"dfs"
 	"dfs/meta/retention"
+	"dfs/meta/row"
 )
-
-// Snapshot is the whole file system or one area as of one moment.
-type Snapshot struct {
-	Number uint64 // never used again
-	Name   string
-	Time   dfs.Time
-	By     string // empty: the schedule
-	Nonce  uint64
-	Area   dfs.Ino // 0: the whole file system
-	Path   string  // of the area's folder then
-	Held   bool    // a scheduled snapshot that stays until an admin releases it
-
-	Unflushed bool // it may lack the last changes of a mount that did not write back in time
-
-	slot    dfs.Slot // of a snapshot of an area
-	partial bool     // it is scheduled, and may leave out areas
-	removed bool     // its old rows are being freed
-	swept   []byte   // the key of the index at which that continues; nil: at the beginning
-}
 
 // SnapshotsMax is how many named snapshots there can be, and how many scheduled ones. Each needs a slot. The kinds count
 // apart, so that a mount cannot stop the schedule with snapshots of its own.
 const SnapshotsMax = 5_000
 
-// Scheduled reports whether the schedule has created the snapshot.
-func (s *Snapshot) Scheduled() bool { return s.By == "" }
+func (tx *tx) putSnapshot(s *Snapshot) error { return tx.t.Set(s.Key(), s.Encode(nil)) }
 
-// Slot returns the slot of the snapshot's inodes.
-func (s *Snapshot) Slot() dfs.Slot {
-	if s.Area != 0 {
-		return s.slot
-	}
-	return slotOf(s.Number)
-}
-
-func slotOf(number uint64) dfs.Slot {
-	return dfs.SlotFirst + dfs.Slot(number%uint64(dfs.SlotEnd-dfs.SlotFirst))
-}
-
-// Flags of the row of a snapshot.
-const (
-	snapshotRemoved = 1 << iota // the key at which the sweep continues ends the row
-	snapshotHeld
-	snapshotPartial
-	snapshotArea // area, slot and path follow
-	snapshotUnflushed
-	snapshotEnd
-)
-
-func (s *Snapshot) encode(b []byte) []byte {
-	b = appendTime(appendString(encodeNumber(b, s.Number), s.Name), s.Time)
-	b = binary.AppendUvarint(appendString(b, s.By), s.Nonce)
-	var flags byte
-	for i, set := range [...]bool{s.removed, s.Held, s.partial, s.Area != 0, s.Unflushed} {
-		if set {
-			flags |= 1 << i
-		}
-	}
-	if flags != 0 {
-		b = append(b, flags)
-	}
-	if s.Area != 0 {
-		b = appendString(binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Area)), uint64(s.slot)), s.Path)
-	}
-	return append(b, s.swept...)
-}
-
-func decodeSnapshot(b []byte) (Snapshot, error) {
-	d := decode("snapshot", b)
-	s := Snapshot{Number: d.Uvarint(), Name: d.String(dfs.NameMax), Time: d.Time(), By: d.String(dfs.NameMax), Nonce: d.Uvarint()}
-	var flags byte
-	if len(d.Left) > 0 {
-		flags = d.Byte()
-	}
-	if flags >= snapshotEnd {
-		d.Fail(errors.New("unknown flag"))
-	}
-	s.removed, s.Held, s.partial = flags&snapshotRemoved != 0, flags&snapshotHeld != 0, flags&snapshotPartial != 0
-	s.Unflushed = flags&snapshotUnflushed != 0
-	if flags&snapshotArea != 0 {
-		s.Area, s.slot, s.Path = dfs.Ino(d.Uvarint()), dfs.Slot(d.Uvarint32()), d.String(dfs.PathMax)
-	}
-	if s.removed {
-		s.swept = d.Rest()
-	}
-	return s, d.Done()
-}
-
-func (s *Snapshot) key() []byte {
-	if s.Area != 0 {
-		return areaKey(tableSnapshot, uint64(s.Area), uint64(s.slot))
-	}
-	return key1(kindSnapshot, uint64(s.Slot()))
-}
-
-func (tx *tx) putSnapshot(s *Snapshot) error { return tx.t.Set(s.key(), s.encode(nil)) }
-
-// inSlot reads the snapshot of the whole file system in a slot, also a removed one. Its number is 0 when there is none.
-func (v View) inSlot(slot dfs.Slot) (Snapshot, error) {
-	b, err := v.r.Get(key1(kindSnapshot, uint64(slot)))
+// InSlot reads the snapshot of the whole file system in a slot, also a removed one. Its number is 0 when there is none.
+func (v View) InSlot(slot dfs.Slot) (Snapshot, error) {
+	b, err := v.Rows.Get(row.Key1(row.KindSnapshot, uint64(slot)))
 	if err != nil || b == nil {
 		return Snapshot{}, err
 	}
-	return decodeSnapshot(b)
+	return row.DecodeSnapshot(b)
 }
 
 // Snapshot returns the snapshot with a number; ESTALE when there is none.
 func (v View) Snapshot(number uint64) (Snapshot, error) {
-	s, err := v.inSlot(slotOf(number))
+	s, err := v.InSlot(row.SlotOf(number))
 	if err == nil && s.Number != number {
-		s, err = v.areaSnapshot(number)
+		s, err = v.AreaSnapshot(number)
 	}
-	if err == nil && (number == 0 || s.Number != number || s.removed) {
+	if err == nil && (number == 0 || s.Number != number || s.Removed) {
 		err = dfs.ESTALE
 	}
 	return s, err
@@ -138,21 +48,22 @@ func (v View) Snapshots() ([]Snapshot, error) { return v.snapshots(false) }
 
 // snapshots lists the removed snapshots, or the rest.
 func (v View) snapshots(removed bool) ([]Snapshot, error) {
-	return v.snapshotsIn(key0(kindSnapshot), key0(kindSnapshot+1), removed)
+	return v.snapshotsIn(row.Key0(row.KindSnapshot), row.Key0(row.KindSnapshot+1), removed)
 }
 
-func byNumber(a, b Snapshot) int { return cmp.Compare(a.Number, b.Number) }
+// ByNumber orders snapshots from the oldest on.
+func ByNumber(a, b Snapshot) int { return cmp.Compare(a.Number, b.Number) }
 
 // snapshotsIn is snapshots for the rows in [lo, hi).
 func (v View) snapshotsIn(lo, hi []byte, removed bool) (list []Snapshot, err error) {
-	err = v.r.Scan(lo, hi, func(_, b []byte) (bool, error) {
-		s, err := decodeSnapshot(b)
-		if s.removed == removed {
+	err = v.Rows.Scan(lo, hi, func(_, b []byte) (bool, error) {
+		s, err := row.DecodeSnapshot(b)
+		if s.Removed == removed {
 			list = append(list, s)
 		}
 		return true, err
 	})
-	slices.SortFunc(list, byNumber)
+	slices.SortFunc(list, ByNumber)
 	return list, err
 }
 
@@ -220,7 +131,7 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 		}
 		return Reply{Token: list[i].Number}, nil
 	}
-	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, Unflushed: o.Unflushed, partial: o.By == "" && tx.memo.rules&RuleAreaHistory != 0}
+	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, Unflushed: o.Unflushed, Partial: o.By == "" && tx.memo.Rules&RuleAreaHistory != 0}
 	most, put := SnapshotsMax, tx.putWholeSnapshot
 	if o.Area != 0 {
 		s.Area, s.Path, most, put = o.Area, o.Path, AreaSnapshotsMax, tx.putAreaSnapshot
@@ -237,17 +148,17 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 // putWholeSnapshot is the end of PutSnapshot for the whole file system. The number decides the slot.
 func (tx *tx) putWholeSnapshot(s *Snapshot) error {
 	for skip := range uint64(dfs.SlotEnd) {
-		if s.Number = tx.memo.lastSnapshot + 1 + skip; s.Slot() >= bandFirst && tx.memo.level >= areaLevel {
+		if s.Number = tx.memo.LastSnapshot + 1 + skip; s.Slot() >= bandFirst && tx.memo.level >= areaLevel {
 			continue
 		}
-		there, err := tx.v.inSlot(s.Slot())
+		there, err := tx.v.InSlot(s.Slot())
 		if err != nil {
 			return err
 		}
 		if there.Number != 0 {
 			continue
 		}
-		tx.memo.lastSnapshot, tx.memo.snapshots = s.Number, append(tx.memo.snapshots, s.Number)
+		tx.memo.LastSnapshot, tx.memo.snapshots = s.Number, append(tx.memo.snapshots, s.Number)
 		tx.memo.whole.add(s)
 		return cmp.Or(tx.putSnapshot(s), tx.use(dfs.RuleSnapshots))
 	}
@@ -268,9 +179,9 @@ func (o *RemoveSnapshot) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if s.removed = true; s.Area != 0 {
+	if s.Removed = true; s.Area != 0 {
 		delete(tx.memo.areas, s.Area)
-		return Reply{}, cmp.Or(tx.putSnapshot(&s), tx.t.Set(areaKey(tableRemoved, s.Number), markerRow))
+		return Reply{}, cmp.Or(tx.putSnapshot(&s), tx.t.Set(row.AreaKey(row.TableRemoved, s.Number), row.Marker))
 	}
 	tx.memo.snapshots = slices.DeleteFunc(tx.memo.snapshots, func(n uint64) bool { return n == s.Number })
 	tx.memo.whole.remove(&s)
@@ -290,7 +201,7 @@ func (*Sweep) apply(tx *tx) (Reply, error) {
 	if swept, err := tx.sweepPurged(); swept || err != nil {
 		return Reply{More: true}, err
 	}
-	if tx.memo.rules&RuleAreaHistory != 0 {
+	if tx.memo.Rules&RuleAreaHistory != 0 {
 		if swept, err := tx.sweepTrimmed(); swept || err != nil {
 			return Reply{More: true}, err
 		}
@@ -307,7 +218,7 @@ func (*Sweep) apply(tx *tx) (Reply, error) {
 	case len(removed) == 0:
 		more, err := tx.recount()
 		return Reply{More: more}, err
-	case bytes.HasPrefix(removed[0].swept, key0(kindAreaIndex)):
+	case bytes.HasPrefix(removed[0].Swept, row.Key0(row.KindAreaIndex)):
 		return Reply{More: true}, tx.sweepAreas(&removed[0])
 	}
 	return Reply{More: true}, tx.sweepRemoved(&removed[0])
@@ -316,25 +227,25 @@ func (*Sweep) apply(tx *tx) (Reply, error) {
 // sweepAreas goes through the old rows of areas whose newest snapshot was s, and ends s after the last. A row that an earlier
 // snapshot has too becomes that one's. So each sweep reads only the rows of its own snapshot.
 func (tx *tx) sweepAreas(s *Snapshot) (err error) {
-	if len(s.swept) == 0 {
-		s.swept = key1(kindAreaIndex, s.Number)
+	if len(s.Swept) == 0 {
+		s.Swept = row.Key1(row.KindAreaIndex, s.Number)
 	}
-	s.swept, err = tx.passOnSome(s.Number, s.swept)
+	s.Swept, err = tx.passOnSome(s.Number, s.Swept)
 	switch {
 	case err != nil:
 		return err
-	case s.swept != nil:
+	case s.Swept != nil:
 		return tx.putSnapshot(s)
 	case s.Area != 0:
-		err = errors.Join(tx.t.Delete(s.pathKey()), tx.t.Delete(areaKey(tableNumber, s.Number)), tx.t.Delete(areaKey(tableRemoved, s.Number)))
+		err = errors.Join(tx.t.Delete(s.PathKey()), tx.t.Delete(row.AreaKey(row.TableNumber, s.Number)), tx.t.Delete(row.AreaKey(row.TableRemoved, s.Number)))
 	}
-	return cmp.Or(err, tx.t.Delete(s.key()))
+	return cmp.Or(err, tx.t.Delete(s.Key()))
 }
 
 // passOnSome is passOn for some rows of a snapshot, from a key of the index on. It returns the key at which it continues; nil: it is done.
 func (tx *tx) passOnSome(last uint64, from []byte) (next []byte, err error) {
 	var keys [][]byte
-	err = tx.t.Scan(from, after(kindAreaIndex, last), func(k, _ []byte) (bool, error) {
+	err = tx.t.Scan(from, row.After(row.KindAreaIndex, last), func(k, _ []byte) (bool, error) {
 		if len(keys) == sweepMax/2 { // such a row may take twice the writes
 			next = bytes.Clone(k)
 			return false, nil
@@ -350,49 +261,49 @@ func (tx *tx) passOnSome(last uint64, from []byte) (next []byte, err error) {
 
 // passOn gives an old row to the newest snapshot that still has it, or frees it.
 func (tx *tx) passOn(k []byte, last uint64) error {
-	row, err := tx.t.Get(oldKey(k, last))
+	stored, err := tx.t.Get(row.OldKey(k, last))
 	if err != nil {
 		return err
 	}
-	row = bytes.Clone(row)
-	holder, err := tx.memo.holder(tx.v, oldArea(row), last)
+	stored = bytes.Clone(stored)
+	holder, err := tx.memo.Holder(tx.v, row.OldArea(stored), last)
 	if err != nil || holder == last {
 		return err
 	}
 	err = tx.dropOld(k, last)
-	if born, _ := cutBorn(row); err != nil || holder <= born {
+	if born, _ := row.CutBorn(stored); err != nil || holder <= born {
 		return err
 	}
-	return tx.putOld(k, holder, row)
+	return tx.putOld(k, holder, stored)
 }
 
 // sweepRemoved goes through the old rows outside areas whose newest snapshot was s. Those stay that the snapshot before has too.
 func (tx *tx) sweepRemoved(s *Snapshot) error {
-	lo, hi := key1(kindOldIndex, s.Number), key1(kindOldIndex, math.MaxUint64)
-	if len(s.swept) > 0 {
-		lo = s.swept
+	lo, hi := row.Key1(row.KindOldIndex, s.Number), row.Key1(row.KindOldIndex, math.MaxUint64)
+	if len(s.Swept) > 0 {
+		lo = s.Swept
 	}
 	if i, _ := slices.BinarySearch(tx.memo.snapshots, s.Number); i < len(tx.memo.snapshots) {
-		hi = key1(kindOldIndex, tx.memo.snapshots[i])
+		hi = row.Key1(row.KindOldIndex, tx.memo.snapshots[i])
 	}
 	var free [][]byte
 	seen, before := 0, tx.memo.upTo(s.Number)
-	s.swept = nil
+	s.Swept = nil
 	err := tx.t.Scan(lo, hi, func(k, b []byte) (bool, error) {
 		if seen++; seen > sweepMax {
-			s.swept = bytes.Clone(k)
+			s.Swept = bytes.Clone(k)
 			return false, nil
 		}
-		born, err := decodeNumber("old index", b)
+		born, err := row.DecodeNumber("old index", b)
 		if born >= before {
 			free = append(free, bytes.Clone(k))
 		}
 		return true, err
 	})
 	for _, k := range free {
-		err = cmp.Or(err, tx.dropOld(k[9:], number(k, 0)))
+		err = cmp.Or(err, tx.dropOld(k[9:], row.Number(k, 0)))
 	}
-	if s.swept != nil {
+	if s.Swept != nil {
 		return cmp.Or(err, tx.putSnapshot(s))
 	}
 	return cmp.Or(err, tx.sweepAreas(s))
@@ -405,19 +316,19 @@ func (v View) Unswept() (n int, err error) {
 		return 0, err
 	}
 	count := func(_, _ []byte) (bool, error) { n++; return true, nil }
-	err = cmp.Or(v.r.Scan(key0(kindPurge), key0(kindPurge+1), count), v.r.Scan(areaKey(tableRemoved), areaKey(tableRemoved+1), count),
-		v.r.Scan(areaKey(tableTrimmed), areaKey(tableRecount+1), count))
+	err = cmp.Or(v.Rows.Scan(row.Key0(row.KindPurge), row.Key0(row.KindPurge+1), count), v.Rows.Scan(row.AreaKey(row.TableRemoved), row.AreaKey(row.TableRemoved+1), count),
+		v.Rows.Scan(row.AreaKey(row.TableTrimmed), row.AreaKey(row.TableRecount+1), count))
 	return n + len(removed), err
 }
 
 // OnlyIn returns, by snapshot, the bytes of extents that no other snapshot and no file of today has. It reads all old extents.
 func (v View) OnlyIn() (map[uint64]uint64, error) {
 	var m Memo
-	if err := m.load(v); err != nil {
+	if err := m.Load(v); err != nil {
 		return nil, err
 	}
 	sums := map[uint64]uint64{}
-	err := eachOld(v.r, key0(kindExtent), key0(kindExtent+1), func(k []byte, _, last uint64, row []byte) (bool, error) {
+	err := EachOld(v.Rows, row.Key0(row.KindExtent), row.Key0(row.KindExtent+1), func(k []byte, _, last uint64, row []byte) (bool, error) {
 		return true, m.addIfOnly(v, sums, k, last, row)
 	})
 	return sums, err
@@ -426,12 +337,12 @@ func (v View) OnlyIn() (map[uint64]uint64, error) {
 // OnlyInAreas is OnlyIn for some snapshots of areas. It reads only their own old extents.
 func (v View) OnlyInAreas(list []Snapshot) (map[uint64]uint64, error) {
 	var m Memo
-	err, sums := m.load(v), map[uint64]uint64{}
+	err, sums := m.Load(v), map[uint64]uint64{}
 	for i := 0; err == nil && i < len(list); i++ {
 		last := list[i].Number
-		err = v.r.Scan(append(key1(kindAreaIndex, last), kindExtent), append(key1(kindAreaIndex, last), kindExtent+1), func(index, _ []byte) (bool, error) {
+		err = v.Rows.Scan(append(row.Key1(row.KindAreaIndex, last), row.KindExtent), append(row.Key1(row.KindAreaIndex, last), row.KindExtent+1), func(index, _ []byte) (bool, error) {
 			k := bytes.Clone(index[9:])
-			row, err := v.r.Get(oldKey(k, last))
+			row, err := v.Rows.Get(row.OldKey(k, last))
 			return true, cmp.Or(err, m.addIfOnly(v, sums, k, last, row))
 		})
 	}
@@ -439,68 +350,19 @@ func (v View) OnlyInAreas(list []Snapshot) (map[uint64]uint64, error) {
 }
 
 // addIfOnly adds an old extent to the sum of its snapshot, if it has only one.
-func (m *Memo) addIfOnly(v View, sums map[uint64]uint64, k []byte, last uint64, row []byte) error {
-	born, _ := cutBorn(row)
-	area := oldArea(row)
-	e, err := decodeExtent(number(k, 1), row)
-	s, holderErr := m.holder(v, area, last)
+func (m *Memo) addIfOnly(v View, sums map[uint64]uint64, k []byte, last uint64, stored []byte) error {
+	born, _ := row.CutBorn(stored)
+	area := row.OldArea(stored)
+	e, err := row.DecodeExtent(row.Number(k, 1), stored)
+	s, holderErr := m.Holder(v, area, last)
 	if err = cmp.Or(err, holderErr); err != nil || s <= born {
 		return err
 	}
-	before, err := m.holder(v, area, s-1)
+	before, err := m.Holder(v, area, s-1)
 	if err != nil || before > born {
 		return err
 	}
-	own, err := v.ownBytes(number(k, 0), e, born, last)
+	own, err := v.ownBytes(row.Number(k, 0), e, born, last)
 	sums[s] += own
 	return err
-}
-
-// readSnapshots checks the old rows, and counts their extents as live.
-func (c *checker) readSnapshots() {
-	var m Memo
-	unswept, err := c.v.Unswept()
-	if err = cmp.Or(err, m.load(c.v)); err != nil {
-		c.other("%v", err)
-		return
-	}
-	if m.newest() > m.lastSnapshot {
-		c.other("snapshot %d is of the future", m.newest())
-	}
-	c.readAreaSnapshots(&m)
-	rows, histories := 0, map[dfs.Ino]uint64{}
-	c.each(kindOld, 0, func(old, row []byte) error {
-		k, last, ok := cutOldKey(old)
-		if !ok {
-			c.other("key %x is of no old row", old)
-			return nil
-		}
-		row = bytes.Clone(row)
-		born, _ := cutBorn(row)
-		if _, err := Dump(k, row); err != nil {
-			return err
-		}
-		if e, err := decodeExtent(0, row); k[0] == kindExtent && err == nil {
-			if c.live[e.Chunk] += uint64(e.Len); row[0] == areaVersion {
-				histories[oldArea(row)] += uint64(e.Len)
-			}
-		}
-		holder, err := m.holder(c.v, oldArea(row), last)
-		if err != nil {
-			return err
-		}
-		if (holder <= born || holder != last && oldArea(row) != 0) && unswept == 0 {
-			c.other("no snapshot has the old row %x", old)
-		}
-		index, err := c.v.r.Get(indexKey(k, last, row))
-		if rows++; !bytes.Equal(index, encodeNumber(nil, born)) {
-			c.other("the index lacks the old row %x", old)
-		}
-		return err
-	})
-	c.judgeHistories(histories)
-	c.each(kindAreaIndex, 1, func(_, _ []byte) error { rows--; return nil })
-	if c.each(kindOldIndex, 1, func(_, _ []byte) error { rows--; return nil }); rows < 0 {
-		c.other("the index has %d old rows that are gone", -rows)
-	}
 }

@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // A split doubles the placement groups of all layouts. Of n groups, group b gives half of its chunks to the new group
 // b+n. Both have the same home, so each fragment is where it belongs, by the old map and by the new one.
 //
-// The leader decides about homes by the numbers in the rows of kindGroup, so these must be right at each moment. A split
+// The leader decides about homes by the numbers in the rows of row.KindGroup, so these must be right at each moment. A split
 // first counts the chunks of the new groups, in steps. Meanwhile the old groups still count all their chunks.
 
 // SplitStepMax is how many chunks one step of a split counts at most.
@@ -27,13 +28,13 @@ func (o *SplitGroups) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	switch {
 	case err != nil:
 		return Reply{}, err
-	case cl.buckets != o.Buckets:
+	case cl.Buckets != o.Buckets:
 		return Reply{}, dfs.EAGAIN
-	case 2*cl.buckets > bucketsMax || o.Chunks == 0 || o.Chunks > SplitStepMax:
+	case 2*cl.Buckets > row.BucketsMax || o.Chunks == 0 || o.Chunks > SplitStepMax:
 		return Reply{}, dfs.EINVAL
 	}
 	if more, err := o.count(tx); more || err != nil {
@@ -45,19 +46,19 @@ func (o *SplitGroups) apply(tx *tx) (Reply, error) {
 	if err := o.copyHomes(tx); err != nil {
 		return Reply{}, err
 	}
-	cl.buckets *= 2
-	cl.epoch++
-	return Reply{Epoch: cl.epoch}, tx.t.Set(key0(kindCluster), cl.encode(nil))
+	cl.Buckets *= 2
+	cl.Epoch++
+	return Reply{Epoch: cl.Epoch}, tx.t.Set(row.Key0(row.KindCluster), cl.Encode(nil))
 }
 
 // count counts the next chunks for the new groups, and reports whether there may be more.
 func (o *SplitGroups) count(tx *tx) (more bool, err error) {
 	last := tx.memo.split
 	found, left := map[dfs.PG]int64{}, o.Chunks
-	err = tx.v.page(kindChunk, uint64(last), int(o.Chunks), func(n uint64, _ []byte) error {
+	err = tx.v.page(row.KindChunk, uint64(last), int(o.Chunks), func(n uint64, _ []byte) error {
 		last = dfs.ChunkID(n)
 		left--
-		if half, is := newHalf(last, o.Buckets); is {
+		if half, is := NewHalf(last, o.Buckets); is {
 			found[half]++
 		}
 		return nil
@@ -72,15 +73,15 @@ func (o *SplitGroups) count(tx *tx) (more bool, err error) {
 	}
 	if tx.memo.split = last; left > 0 {
 		tx.memo.split = 0
-		return false, tx.t.Delete(key0(kindSplit))
+		return false, tx.t.Delete(row.Key0(row.KindSplit))
 	}
-	return true, tx.t.Set(key0(kindSplit), encodeNumber(nil, uint64(last)))
+	return true, tx.t.Set(row.Key0(row.KindSplit), row.EncodeNumber(nil, uint64(last)))
 }
 
 // divideCounts takes the chunks of the new groups away from the old ones.
 func (o *SplitGroups) divideCounts(tx *tx) error {
-	return tx.eachGroupRow(kindGroup, func(pg dfs.PG, row []byte) error {
-		n, err := decodeNumber("group", row)
+	return tx.eachGroupRow(row.KindGroup, func(pg dfs.PG, stored []byte) error {
+		n, err := row.DecodeNumber("group", stored)
 		if err != nil || uint32(pg.Bucket()) < o.Buckets {
 			return err
 		}
@@ -91,8 +92,8 @@ func (o *SplitGroups) divideCounts(tx *tx) error {
 // copyHomes gives each new group the home of its old one. The epochs of the positions stay, because they say which
 // fragments are present.
 func (o *SplitGroups) copyHomes(tx *tx) error {
-	return tx.eachGroupRow(kindHome, func(pg dfs.PG, row []byte) error {
-		return tx.t.Set(key1(kindHome, uint64(pg)+uint64(o.Buckets)), row)
+	return tx.eachGroupRow(row.KindHome, func(pg dfs.PG, stored []byte) error {
+		return tx.t.Set(row.Key1(row.KindHome, uint64(pg)+uint64(o.Buckets)), stored)
 	})
 }
 
@@ -100,8 +101,8 @@ func (o *SplitGroups) copyHomes(tx *tx) error {
 func (tx *tx) eachGroupRow(kind byte, fn func(dfs.PG, []byte) error) error {
 	var groups []dfs.PG
 	var rows [][]byte
-	err := tx.v.r.Scan(key0(kind), key0(kind+1), func(k, b []byte) (bool, error) {
-		groups, rows = append(groups, dfs.PG(number(k, 0))), append(rows, slices.Clone(b))
+	err := tx.v.Rows.Scan(row.Key0(kind), row.Key0(kind+1), func(k, b []byte) (bool, error) {
+		groups, rows = append(groups, dfs.PG(row.Number(k, 0))), append(rows, slices.Clone(b))
 		return true, nil
 	})
 	for i := 0; err == nil && i < len(groups); i++ {
@@ -110,18 +111,18 @@ func (tx *tx) eachGroupRow(kind byte, fn func(dfs.PG, []byte) error) error {
 	return err
 }
 
-// newHalf returns the group of a chunk after the next split, and whether that is a new group.
-func newHalf(id dfs.ChunkID, buckets uint32) (dfs.PG, bool) {
+// NewHalf returns the group of a chunk after the next split, and whether that is a new group.
+func NewHalf(id dfs.ChunkID, buckets uint32) (dfs.PG, bool) {
 	pg := id.PG(2 * buckets)
 	return pg, uint32(pg.Bucket()) >= buckets
 }
 
-// splitCounted returns the chunk up to which the new groups count their chunks; 0 if no split is under way.
-func (v View) splitCounted() (dfs.ChunkID, error) {
-	b, err := v.r.Get(key0(kindSplit))
+// SplitCounted returns the chunk up to which the new groups count their chunks; 0 if no split is under way.
+func (v View) SplitCounted() (dfs.ChunkID, error) {
+	b, err := v.Rows.Get(row.Key0(row.KindSplit))
 	if err != nil || b == nil {
 		return 0, err
 	}
-	n, err := decodeNumber("split", b)
+	n, err := row.DecodeNumber("split", b)
 	return dfs.ChunkID(n), err
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"reflect"
@@ -7,6 +7,8 @@ import (
 	"pgregory.net/rapid"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 // Chunks come and go on both sides of the place up to which a split has counted.
@@ -52,7 +54,7 @@ func TestSplitKeepsCountsAndFragments(t *testing.T) {
 			if !reflect.DeepEqual(chunks, chunksNow) || !reflect.DeepEqual(homes, homesNow) {
 				t.Fatalf("%v on %v have become %v on %v", chunks, homes, chunksNow, homesNow)
 			}
-			if problems := b.view().Check(); len(problems) > 0 {
+			if problems := query.CheckView(b.view()); len(problems) > 0 {
 				t.Fatal(problems)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // All changes wait while the masters apply one command. So the leader divides a command that would replace many extents,
@@ -29,7 +30,7 @@ func (v View) Steps(c *Command) (steps []Command, last Op, err error) {
 	if t == nil || err != nil {
 		return nil, nil, err
 	}
-	return v.Within(t.area).stepsOf(c, t.restrict.Squash(c.Cred))
+	return v.Within(t.Area).stepsOf(c, t.Restrict.Squash(c.Cred))
 }
 
 // RemainingSteps is Steps for a command of the masters that some steps have carried out in part. It is its own step if few
@@ -52,7 +53,7 @@ func (v View) stepsOf(c *Command, cred dfs.Cred) (steps []Command, last Op, err 
 		ops, err = op.steps(v)
 		last = &Fallocate{Ino: op.Ino, Mode: op.Mode, Off: op.Off, Len: 1}
 	}
-	if isVerdict(err) {
+	if IsVerdict(err) {
 		return nil, nil, nil
 	}
 	for _, op := range ops {
@@ -63,22 +64,22 @@ func (v View) stepsOf(c *Command, cred dfs.Cred) (steps []Command, last Op, err 
 
 // admitted returns the tally of a command's session. It is nil if the state would refuse each change under that sequence, or
 // has answered it.
-func (v View) admitted(c *Command) (*tally, error) {
+func (v View) admitted(c *Command) (*row.Tally, error) {
 	t, err := v.tally(c.Session)
 	if t == nil || err != nil {
 		return nil, err
 	}
-	if acked := max(t.acked, c.Acked); c.Seq == 0 || c.Seq < acked || c.Seq-acked >= PendingMax || t.restrict&dfs.ReadOnly != 0 {
+	if acked := max(t.Acked, c.Acked); c.Seq == 0 || c.Seq < acked || c.Seq-acked >= PendingMax || t.Restrict&dfs.ReadOnly != 0 {
 		return nil, nil
 	}
-	if reply, err := v.r.Get(key2(kindReply, uint64(c.Session), c.Seq)); reply != nil || err != nil {
+	if reply, err := v.Rows.Get(row.Key2(row.KindReply, uint64(c.Session), c.Seq)); reply != nil || err != nil {
 		return nil, err
 	}
 	return t, nil
 }
 
 func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
-	in, err := v.stale(o.Ino)
+	in, err := v.ExistingInode(o.Ino)
 	if err != nil || o.Size == nil {
 		return nil, err
 	}
@@ -104,7 +105,7 @@ func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
 }
 
 func (o *Fallocate) steps(v View) (steps []Op, err error) {
-	in, err := v.stale(o.Ino)
+	in, err := v.ExistingInode(o.Ino)
 	if err != nil {
 		return nil, err
 	}
@@ -128,14 +129,14 @@ func (o *Fallocate) steps(v View) (steps []Op, err error) {
 
 // stepStarts returns the offset that follows each run of so many extents in [off, end), unless no extent is left there. It
 // returns up to most offsets.
-func (v View) stepStarts(in *inode, off, end uint64, run, most int) (starts []uint64, err error) {
+func (v View) stepStarts(in *row.Inode, off, end uint64, run, most int) (starts []uint64, err error) {
 	if end = min(end, in.Size); in.Alloc == 0 || off >= end {
 		return nil, nil
 	}
 	n := 0
-	err = v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
+	err = v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), off), row.Key2(row.KindExtent, in.BodyOf(), end), func(k, _ []byte) (bool, error) {
 		if n++; n > run {
-			starts, n = append(starts, number(k, 1)), 1
+			starts, n = append(starts, row.Number(k, 1)), 1
 		}
 		return len(starts) < most, nil
 	})
@@ -144,14 +145,14 @@ func (v View) stepStarts(in *inode, off, end uint64, run, most int) (starts []ui
 
 // Shorten makes a CopyRange copy at most half of StepMax extents over as many. The caller of copy_file_range(2) continues a short copy.
 func (v View) Shorten(o *CopyRange) error {
-	source, from, to, n, err := o.ends(v, v.stale)
+	source, from, to, n, err := o.ends(v, v.ExistingInode)
 	if err != nil {
-		if isVerdict(err) {
+		if IsVerdict(err) {
 			return nil
 		}
 		return err
 	}
-	list, more, err := source.extentsIn(from, o.FromOff, o.FromOff+n, StepMax/2)
+	list, more, err := source.ExtentsIn(from, o.FromOff, o.FromOff+n, StepMax/2)
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (v View) Shorten(o *CopyRange) error {
 		n = list[len(list)-1].End() - o.FromOff
 		o.Len = n
 	}
-	if list, more, err = v.extentsIn(to, o.ToOff, o.ToOff+n, StepMax/2); more {
+	if list, more, err = v.ExtentsIn(to, o.ToOff, o.ToOff+n, StepMax/2); more {
 		o.Len = list[len(list)-1].End() - o.ToOff
 	}
 	return err
@@ -170,15 +171,15 @@ func (v View) Shorten(o *CopyRange) error {
 func (v View) Cuts(o *Commit) (cuts []uint64, err error) {
 	bytes, removed := uint64(0), 0
 	for i := range o.Files {
-		in, err := v.inode(o.Files[i].Ino)
+		in, err := v.InodeRow(o.Files[i].Ino)
 		if err != nil {
 			return nil, err
 		}
 		for _, e := range o.Files[i].Extents {
 			if in != nil && e.Off+1 < min(e.End(), in.Size) {
-				err = v.r.Scan(key2(kindExtent, in.bodyOf(), e.Off+1), key2(kindExtent, in.bodyOf(), e.End()), func(k, _ []byte) (bool, error) {
+				err = v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), e.Off+1), row.Key2(row.KindExtent, in.BodyOf(), e.End()), func(k, _ []byte) (bool, error) {
 					if removed++; removed > StepMax {
-						cuts, removed = append(cuts, bytes+number(k, 1)-e.Off), 0
+						cuts, removed = append(cuts, bytes+row.Number(k, 1)-e.Off), 0
 					}
 					return len(cuts) < cutsMax, nil
 				})

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"flag"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 var stepsExtents = flag.Int("steps.extents", 20_000, "extents of the file that TestNoStepTouchesManyRows cuts")
@@ -33,7 +34,7 @@ func newSieve(t *testing.T, extents int) *bench {
 	b.do(&Create{Parent: 1, Name: "g", Ino: sieveCopy, Mode: dfs.TypeFile | 0o644})
 	f := FileCommit{Ino: sieve}
 	for i := range uint64(extents) {
-		f.Extents = append(f.Extents, dfs.Extent{Off: 16 * i, Len: 8, Chunk: testChunk(1), Record: firstRecord, RecordLen: 8})
+		f.Extents = append(f.Extents, dfs.Extent{Off: 16 * i, Len: 8, Chunk: testChunk(1), Record: FirstRecord, RecordLen: 8})
 	}
 	b.do(&Commit{Chunks: []ChunkCommit{{Chunk: testChunk(1), Committed: 16 << 20, Servers: allThree()}}, Files: []FileCommit{f}})
 	return b
@@ -93,7 +94,7 @@ func TestNoStepTouchesManyRows(t *testing.T) {
 			after()
 		}, sieve, 20, 12},
 		{"truncate to 0", truncate(0), sieve, 0, 0},
-		{"truncate to 0 without an orphan", func(b *bench, after func()) { truncate(16*cutMax)(b, after); truncate(0)(b, after) }, sieve, 0, 0},
+		{"truncate to 0 without an orphan", func(b *bench, after func()) { truncate(16*CutMax)(b, after); truncate(0)(b, after) }, sieve, 0, 0},
 		{"punch", fallocate(dfs.FallocPunchHole|dfs.FallocKeepSize, 4, size-4), sieve, size, 8},
 		{"zero", fallocate(dfs.FallocZeroRange, 4, 2*size), sieve, 2 * size, 4},
 		{"copy", func(b *bench, after func()) {
@@ -127,7 +128,7 @@ func TestNoStepTouchesManyRows(t *testing.T) {
 				}
 				from := off
 				for _, cut := range append(cuts, uint64(e.Len)) {
-					b.do(commit(head(tail(e, from), off+cut)))
+					b.do(commit(Head(Tail(e, from), off+cut)))
 					from = off + cut
 					after()
 				}
@@ -149,7 +150,7 @@ func TestNoStepTouchesManyRows(t *testing.T) {
 				counted, most := &touching{Table: b.table}, 0
 				b.through = counted
 				c.do(b, func() { most, counted.rows = max(most, counted.rows), 0 })
-				if bound := cutMax + 64; most > bound { // a truncation that sheds counts that many rows, and changes none of them
+				if bound := CutMax + 64; most > bound { // a truncation that sheds counts that many rows, and changes none of them
 					t.Errorf("one command has touched %d rows, want at most %d", most, bound)
 				}
 				if most > 8*StepMax && c.name != "truncate to 0" && c.name != "truncate at level 8" {
@@ -159,7 +160,7 @@ func TestNoStepTouchesManyRows(t *testing.T) {
 					t.Errorf("size %d with %d bytes, want %d with %d: %v", a.Size, a.Alloc, c.size, c.alloc, err)
 				}
 				if snapshot {
-					old, _, err := b.view().At(b.memo.newest()).Extents(sieve, 0, int(n)+1)
+					old, _, err := b.view().At(b.memo.Newest()).Extents(sieve, 0, int(n)+1)
 					if err != nil || len(old) != int(n) || old[1].Len != 8 {
 						t.Errorf("the snapshot has %d extents: %v", len(old), err)
 					}
@@ -214,7 +215,7 @@ func TestReapFreesTheSameWithoutItsMark(t *testing.T) {
 	b := newSieve(t, 10)
 	b.do(&Unlink{Parent: 1, Name: "f"})
 	b.own(&Reap{Inodes: []dfs.Ino{sieve}, ExtentsMax: 4})
-	b.do(&Commit{Files: []FileCommit{{Ino: sieve, Extents: []dfs.Extent{{Len: 8, Chunk: testChunk(1), Record: firstRecord, RecordLen: 8}}}}})
+	b.do(&Commit{Files: []FileCommit{{Ino: sieve, Extents: []dfs.Extent{{Len: 8, Chunk: testChunk(1), Record: FirstRecord, RecordLen: 8}}}}})
 	started := b.fork(t)
 	for range 3 {
 		b.own(&Reap{Inodes: []dfs.Ino{sieve}, ExtentsMax: 3})

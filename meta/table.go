@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/invariant"
+	"dfs/meta/row"
 )
 
 // Reader is an ordered table of keys and values, as it is at one moment.
@@ -40,15 +41,15 @@ type tx struct {
 	memo   *Memo
 	v      View // of t
 	c      *Command
-	tally  *tally // of the command's session; nil for commands of the masters
-	counts counts // what the command adds to the counters
+	tally  *row.Tally // of the command's session; nil for commands of the masters
+	counts row.Counts // what the command adds to the counters
 
-	inodes  []*inode // read so far, in order
-	byIno   map[dfs.Ino]*inode
-	chunks  map[dfs.ChunkID]*chunk
+	inodes  []*row.Inode // read so far, in order
+	byIno   map[dfs.Ino]*row.Inode
+	chunks  map[dfs.ChunkID]*row.ChunkState
 	orphans []dfs.Ino         // inodes that lost their last link
 	outdoes *Entrance         // see Reply.Outdoes
-	growth  growth            // what the command adds to quotas
+	growth  Growth            // what the command adds to quotas
 	history map[dfs.Ino]int64 // what it adds to the bytes of old extents, by area
 
 	key   [32]byte
@@ -61,7 +62,7 @@ const inodesLinear = 8
 
 // inode reads an inode; nil when there is none. It returns the same value for the same number, so that an operation
 // with one folder as both parents sees its own changes.
-func (tx *tx) inode(ino dfs.Ino) (*inode, error) {
+func (tx *tx) inode(ino dfs.Ino) (*row.Inode, error) {
 	if tx.byIno != nil {
 		if in := tx.byIno[ino]; in != nil {
 			return in, nil
@@ -73,9 +74,9 @@ func (tx *tx) inode(ino dfs.Ino) (*inode, error) {
 			}
 		}
 	}
-	in, err := tx.v.inode(ino)
-	if err == nil && in != nil && tx.tally != nil && tx.tally.area != 0 {
-		err = tx.v.Within(tx.tally.area).visible(in)
+	in, err := tx.v.InodeRow(ino)
+	if err == nil && in != nil && tx.tally != nil && tx.tally.Area != 0 {
+		err = tx.v.Within(tx.tally.Area).Visible(in)
 	}
 	if err != nil {
 		return nil, err
@@ -88,16 +89,16 @@ func (tx *tx) inode(ino dfs.Ino) (*inode, error) {
 }
 
 // read notes what snapshots and quotas have to know of an inode before it changes.
-func (tx *tx) read(in *inode) {
-	in.charged = in.charge()
+func (tx *tx) read(in *row.Inode) {
+	in.Charged = in.Charge()
 	tx.keeper.noteNameless(in)
 }
 
 // keep adds an inode to those that flush writes if they are dirty.
-func (tx *tx) keep(in *inode) {
+func (tx *tx) keep(in *row.Inode) {
 	tx.inodes = append(tx.inodes, in)
 	if tx.byIno == nil && len(tx.inodes) > inodesLinear {
-		tx.byIno = make(map[dfs.Ino]*inode, 2*len(tx.inodes))
+		tx.byIno = make(map[dfs.Ino]*row.Inode, 2*len(tx.inodes))
 		for _, in := range tx.inodes {
 			tx.byIno[in.Ino] = in
 		}
@@ -108,7 +109,7 @@ func (tx *tx) keep(in *inode) {
 
 // stale reads an inode that the caller knows by number. It fails with ESTALE when the inode is gone, and Linux then
 // looks the path up again.
-func (tx *tx) stale(ino dfs.Ino) (*inode, error) {
+func (tx *tx) stale(ino dfs.Ino) (*row.Inode, error) {
 	in, err := tx.inode(ino)
 	if err == nil && in == nil {
 		err = dfs.ESTALE
@@ -117,7 +118,7 @@ func (tx *tx) stale(ino dfs.Ino) (*inode, error) {
 }
 
 // dir reads a folder for a change of its names.
-func (tx *tx) dir(ino dfs.Ino) (*inode, error) {
+func (tx *tx) dir(ino dfs.Ino) (*row.Inode, error) {
 	in, err := tx.inode(ino)
 	if err != nil {
 		return nil, err
@@ -126,15 +127,15 @@ func (tx *tx) dir(ino dfs.Ino) (*inode, error) {
 }
 
 // change marks an inode as changed now.
-func (tx *tx) change(in *inode) {
+func (tx *tx) change(in *row.Inode) {
 	in.Changed(tx.c.Time)
-	in.dirty = true
+	in.Dirty = true
 }
 
 // changeDir marks a folder as changed, with the changes of its numbers of entries and subfolders.
-func (tx *tx) changeDir(in *inode, entries, dirs int) {
+func (tx *tx) changeDir(in *row.Inode, entries, dirs int) {
 	in.EntriesChanged(tx.c.Time, entries, dirs)
-	in.dirty = true
+	in.Dirty = true
 	if invariant.On {
 		invariant.Check(int64(in.Size) >= 0 && in.Nlink >= 2, "meta: folder %d with %d entries and nlink %d", in.Ino, in.Size, in.Nlink)
 	}
@@ -142,13 +143,13 @@ func (tx *tx) changeDir(in *inode, entries, dirs int) {
 
 // dropLink removes a name of an inode in a folder; a folder has only one. An inode without names goes to the trash, or
 // becomes an orphan, which the leader reaps when no session has it open.
-func (tx *tx) dropLink(in, dir *inode, name string) error {
+func (tx *tx) dropLink(in, dir *row.Inode, name string) error {
 	in.DropLink(tx.c.Time)
-	in.dirty = true
+	in.Dirty = true
 	if in.Nlink > 0 {
 		return nil
 	}
-	in.lastIn = tx.memo.newest()
+	in.LastIn = tx.memo.Newest()
 	if err := cmp.Or(tx.markHiding(in), tx.noteRemoval(in, dir, name)); err != nil {
 		return err
 	}
@@ -162,20 +163,20 @@ func (tx *tx) dropLink(in, dir *inode, name string) error {
 // orphan adds the row that makes an inode an orphan.
 func (tx *tx) orphan(ino dfs.Ino) error {
 	tx.orphans = append(tx.orphans, ino)
-	tx.counts.orphans++
-	return tx.t.Set(key1(kindOrphan, uint64(ino)), markerRow)
+	tx.counts.Orphans++
+	return tx.t.Set(row.Key1(row.KindOrphan, uint64(ino)), row.Marker)
 }
 
 // adopt makes an inode that was created without a name no orphan any more.
-func (tx *tx) adopt(in *inode) error {
+func (tx *tx) adopt(in *row.Inode) error {
 	in.Flags &^= dfs.FlagTmpfile
 	tx.keeper.noteNamed(in)
-	tx.counts.orphans--
-	return tx.t.Delete(key1(kindOrphan, uint64(in.Ino)))
+	tx.counts.Orphans--
+	return tx.t.Delete(row.Key1(row.KindOrphan, uint64(in.Ino)))
 }
 
 // chunk reads a chunk's record; nil when there is none.
-func (tx *tx) chunk(id dfs.ChunkID) (*chunk, error) {
+func (tx *tx) chunk(id dfs.ChunkID) (*row.ChunkState, error) {
 	if c := tx.chunks[id]; c != nil {
 		return c, nil
 	}
@@ -187,9 +188,9 @@ func (tx *tx) chunk(id dfs.ChunkID) (*chunk, error) {
 	return c, nil
 }
 
-func (tx *tx) keepChunk(id dfs.ChunkID, c *chunk) {
+func (tx *tx) keepChunk(id dfs.ChunkID, c *row.ChunkState) {
 	if tx.chunks == nil {
-		tx.chunks = make(map[dfs.ChunkID]*chunk)
+		tx.chunks = make(map[dfs.ChunkID]*row.ChunkState)
 	}
 	tx.chunks[id] = c
 }
@@ -203,30 +204,30 @@ func (tx *tx) live(id dfs.ChunkID, n int64) error {
 	if c == nil {
 		return fmt.Errorf("meta: an extent refers to chunk %s, which has no record", id)
 	}
-	if n < 0 && c.live < uint64(-n) {
-		return fmt.Errorf("meta: chunk %s has %d live bytes, %d are to be taken away", id, c.live, -n)
+	if n < 0 && c.Live < uint64(-n) {
+		return fmt.Errorf("meta: chunk %s has %d live bytes, %d are to be taken away", id, c.Live, -n)
 	}
-	c.live += uint64(n)
-	c.dirty = true
+	c.Live += uint64(n)
+	c.Dirty = true
 	return nil
 }
 
 // flush writes the inodes and chunks that the operation changed.
 func (tx *tx) flush() error {
 	for _, in := range tx.inodes {
-		if !in.dirty {
+		if !in.Dirty {
 			continue
 		}
 		tx.settleWritten(in)
-		k := appendKey1(tx.key[:0], kindInode, uint64(in.Ino))
+		k := row.AppendKey1(tx.key[:0], row.KindInode, uint64(in.Ino))
 		set := tx.t.Set
-		if in.inPlace && tx.keeper != nil {
+		if in.InPlace && tx.keeper != nil {
 			set = tx.keeper.replace
 		}
-		if err := set(k, in.encode(tx.value[:0])); err != nil {
+		if err := set(k, in.Encode(tx.value[:0])); err != nil {
 			return err
 		}
-		if err := tx.recharge(in, in.charge()); err != nil {
+		if err := tx.recharge(in, in.Charge()); err != nil {
 			return err
 		}
 	}
@@ -247,7 +248,7 @@ func (tx *tx) flush() error {
 func (tx *tx) flushChunks() error {
 	ids := make([]dfs.ChunkID, 0, len(tx.chunks))
 	for id, c := range tx.chunks {
-		if c.dirty {
+		if c.Dirty {
 			ids = append(ids, id)
 		}
 	}
@@ -255,17 +256,17 @@ func (tx *tx) flushChunks() error {
 	for _, id := range ids {
 		c := tx.chunks[id]
 		tx.noteShared(c)
-		if err := tx.t.Set(key1(kindChunk, uint64(id)), c.encode(tx.value[:0])); err != nil {
+		if err := tx.t.Set(row.Key1(row.KindChunk, uint64(id)), c.Encode(tx.value[:0])); err != nil {
 			return err
 		}
-		if err := tx.mark(key1(kindDroppable, uint64(id)), c.droppable, c.sealed && c.live == 0); err != nil {
+		if err := tx.mark(row.Key1(row.KindDroppable, uint64(id)), c.Droppable, c.Sealed && c.Live == 0); err != nil {
 			return err
 		}
-		if err := tx.mark(key2(kindUnsealed, uint64(c.owner), uint64(id)), c.unsealed, !c.sealed); err != nil {
+		if err := tx.mark(row.Key2(row.KindUnsealed, uint64(c.Owner), uint64(id)), c.Unsealed, !c.Sealed); err != nil {
 			return err
 		}
-		if c.isNew {
-			tx.counts.records++
+		if c.IsNew {
+			tx.counts.Records++
 			if err := tx.countGroup(id, 1); err != nil {
 				return err
 			}
@@ -278,7 +279,7 @@ func (tx *tx) flushChunks() error {
 func (tx *tx) mark(k []byte, is, want bool) error {
 	switch {
 	case want && !is:
-		return tx.t.Set(k, markerRow)
+		return tx.t.Set(k, row.Marker)
 	case is && !want:
 		return tx.t.Delete(k)
 	}
@@ -287,16 +288,16 @@ func (tx *tx) mark(k []byte, is, want bool) error {
 
 // countGroup adds n to the number of chunk records in the chunk's placement group.
 func (tx *tx) countGroup(id dfs.ChunkID, n int64) error {
-	cl, err := tx.v.cluster()
+	cl, err := tx.v.ClusterRow()
 	if err != nil {
 		return err
 	}
-	if half, is := newHalf(id, cl.buckets); is && id <= tx.memo.split {
+	if half, is := NewHalf(id, cl.Buckets); is && id <= tx.memo.split {
 		if err := tx.addToGroup(half, n); err != nil {
 			return err
 		}
 	}
-	return tx.addToGroup(id.PG(cl.buckets), n)
+	return tx.addToGroup(id.PG(cl.Buckets), n)
 }
 
 func (tx *tx) addToGroup(pg dfs.PG, n int64) error {
@@ -304,9 +305,9 @@ func (tx *tx) addToGroup(pg dfs.PG, n int64) error {
 	if err != nil {
 		return err
 	}
-	k := key1(kindGroup, uint64(pg))
+	k := row.Key1(row.KindGroup, uint64(pg))
 	if had+uint64(n) == 0 {
 		return tx.t.Delete(k)
 	}
-	return tx.t.Set(k, encodeNumber(nil, had+uint64(n)))
+	return tx.t.Set(k, row.EncodeNumber(nil, had+uint64(n)))
 }

@@ -44,7 +44,7 @@ func (v View) Deepest(p Target) (a dfs.Attr, n int, err error) {
 	a, err = v.GetAttr(p.Folder)
 	for names := p.Names(); err == nil && n < len(names); n++ {
 		next, err := v.Lookup(dfs.Cred{Checked: true}, a.Ino, names[n])
-		if isVerdict(err) {
+		if IsVerdict(err) {
 			break
 		}
 		if a = next; err != nil {
@@ -92,18 +92,18 @@ func (v View) Walk(folder dfs.Ino, path string) (dfs.Attr, error) {
 func (v View) Then(snapshot uint64, p Target) (dfs.Attr, error) {
 	old := v.At(snapshot)
 	start, way := dfs.RootIno, p.Top
-	if old.scope != nil && old.scope.Area != 0 {
-		start, way = old.scope.Area, ""
-		if paths := v.belowArea(&old.scope.Snapshot, p.Prefix(0)); len(paths) > 0 {
+	if old.Scope != nil && old.Scope.Area != 0 {
+		start, way = old.Scope.Area, ""
+		if paths := v.belowArea(&old.Scope.Snapshot, p.Prefix(0)); len(paths) > 0 {
 			way = "/" + paths[0]
-		} else if paths = v.belowArea(&old.scope.Snapshot, p); len(paths) > 0 { // the folder is above the area
+		} else if paths = v.belowArea(&old.Scope.Snapshot, p); len(paths) > 0 { // the folder is above the area
 			return old.Walk(start, paths[0])
 		}
 	}
 	top, err := old.Walk(start, way)
-	if way == "" || isVerdict(err) {
+	if way == "" || IsVerdict(err) {
 		leftOut := errors.Is(err, ErrLeftOut)
-		if top, err = old.GetAttr(p.Folder); isVerdict(err) {
+		if top, err = old.GetAttr(p.Folder); IsVerdict(err) {
 			now, _ := v.GetAttr(p.Folder)
 			if is, err := old.LeavesOut(&now); err != nil {
 				return dfs.Attr{}, err
@@ -140,7 +140,7 @@ func (v View) Way(snapshot uint64, p Target) ([]Step, error) {
 		}
 		var err error
 		if i < len(way)-1 {
-			step.Outside = way[i+1].Outside || old.scope != nil && way[i+1].Ino == old.scope.Area
+			step.Outside = way[i+1].Outside || old.Scope != nil && way[i+1].Ino == old.Scope.Area
 		}
 		switch names := at.fromRoot(); {
 		case !step.Outside:
@@ -148,8 +148,8 @@ func (v View) Way(snapshot uint64, p Target) ([]Step, error) {
 		case nowErr == nil && now.IsDir():
 			step.Attr = now
 		default:
-			var f version
-			step.Above = uint32(len(namesOf(old.scope.Path)) - len(names))
+			var f Version
+			step.Above = uint32(len(namesOf(old.Scope.Path)) - len(names))
 			if f, err = old.aboveTop(step.Above, v); err == nil {
 				step.Attr = f.Attr
 			}

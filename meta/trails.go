@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/meta/trail"
 )
 
@@ -13,8 +14,8 @@ import (
 const birthSkew = 60
 
 // changeTrail stores the trail of an inode if change returns true.
-func (tx *tx) changeTrail(in *inode, change func(t *trail.Trail, exists bool) (bool, error)) error {
-	if tx.memo.level < TrustLevel || tx.memo.newest() == 0 && tx.memo.rules&dfs.RuleTrash == 0 {
+func (tx *tx) changeTrail(in *row.Inode, change func(t *trail.Trail, exists bool) (bool, error)) error {
+	if tx.memo.level < TrustLevel || tx.memo.Newest() == 0 && tx.memo.Rules&dfs.RuleTrash == 0 {
 		return nil
 	}
 	e, readErr := tx.v.Entry(TrailTable, uint64(in.Ino))
@@ -30,13 +31,13 @@ func (tx *tx) changeTrail(in *inode, change func(t *trail.Trail, exists bool) (b
 }
 
 // addPlace adds a name to a trail, and gives its folder a trail too.
-func (tx *tx) addPlace(t *trail.Trail, dir *inode, name string) (bool, error) {
-	t.Add(trail.Place{Folder: dir.Ino, Name: name, At: trail.Moment{Snapshot: tx.memo.lastSnapshot, Nanos: tx.c.Time.Time().UnixNano()}})
+func (tx *tx) addPlace(t *trail.Trail, dir *row.Inode, name string) (bool, error) {
+	t.Add(trail.Place{Folder: dir.Ino, Name: name, At: trail.Moment{Snapshot: tx.memo.LastSnapshot, Nanos: tx.c.Time.Time().UnixNano()}})
 	return true, tx.changeTrail(dir, func(_ *trail.Trail, exists bool) (bool, error) { return !exists, nil })
 }
 
 // noteMove notes that an inode gets a name in the folder to. old is the name that it loses in from, if any.
-func (tx *tx) noteMove(in, from *inode, old string, to *inode, name string) error {
+func (tx *tx) noteMove(in, from *row.Inode, old string, to *row.Inode, name string) error {
 	return tx.changeTrail(in, func(t *trail.Trail, exists bool) (bool, error) {
 		if in.IsDir() {
 			return tx.addPlace(t, from, old)
@@ -53,12 +54,12 @@ func (tx *tx) noteMove(in, from *inode, old string, to *inode, name string) erro
 }
 
 // hasPast reports whether a snapshot may have a file. Most renames are of new files, which need no search of old rows.
-func (tx *tx) hasPast(in *inode) (bool, error) {
-	holder, err := tx.memo.holder(tx.v, in.Area, anySnapshot)
+func (tx *tx) hasPast(in *row.Inode) (bool, error) {
+	holder, err := tx.memo.Holder(tx.v, in.Area, row.AnySnapshot)
 	if err != nil || holder == 0 {
 		return false, err
 	}
-	if s, err := tx.v.Snapshot(holder); !isVerdict(err) && (err != nil || in.Btime.Sec > s.Time.Sec+birthSkew) {
+	if s, err := tx.v.Snapshot(holder); !IsVerdict(err) && (err != nil || in.Btime.Sec > s.Time.Sec+birthSkew) {
 		return false, err
 	}
 	list, err := tx.v.Spans(in.Ino, 1)
@@ -66,7 +67,7 @@ func (tx *tx) hasPast(in *inode) (bool, error) {
 }
 
 // noteRemoval notes the last name of a folder that has a trail.
-func (tx *tx) noteRemoval(in, dir *inode, name string) error {
+func (tx *tx) noteRemoval(in, dir *row.Inode, name string) error {
 	if !in.IsDir() {
 		return nil
 	}
@@ -79,7 +80,7 @@ func (tx *tx) noteRemoval(in, dir *inode, name string) error {
 }
 
 // noteOrigin notes that a restored file continues an old one.
-func (tx *tx) noteOrigin(heir, old *inode) error {
+func (tx *tx) noteOrigin(heir, old *row.Inode) error {
 	return tx.changeTrail(heir, func(t *trail.Trail, _ bool) (bool, error) {
 		e, readErr := tx.v.Entry(TrailTable, uint64(old.Ino))
 		before, err := trail.Decode(e.Value)
@@ -97,20 +98,20 @@ type Span struct {
 
 // Spans lists at most limit versions of an inode, the oldest first.
 func (v View) Spans(ino dfs.Ino, limit int) (list []Span, err error) {
-	add := func(_ []byte, born, last uint64, row []byte) (bool, error) {
-		in, err := decodeInode(ino, row)
+	add := func(_ []byte, born, last uint64, stored []byte) (bool, error) {
+		in, err := row.DecodeInode(ino, stored)
 		if err == nil {
 			list = append(list, Span{born, last, in.Area, in.Nlink > 0})
 		}
 		return len(list) < limit, err
 	}
-	k := key1(kindInode, uint64(ino))
-	if err = eachOld(v.r, k, after(kindInode, uint64(ino)), add); err != nil || len(list) == limit {
+	k := row.Key1(row.KindInode, uint64(ino))
+	if err = EachOld(v.Rows, k, row.After(row.KindInode, uint64(ino)), add); err != nil || len(list) == limit {
 		return list, err
 	}
-	row, err := v.r.Get(k)
-	if born, _ := cutBorn(row); row != nil {
-		_, err = add(k, born, anySnapshot, row)
+	stored, err := v.Rows.Get(k)
+	if born, _ := row.CutBorn(stored); stored != nil {
+		_, err = add(k, born, row.AnySnapshot, stored)
 	}
 	return list, err
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"errors"
@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/row"
 )
 
 // TestTranscripts runs testdata/*.txt: "new" begins an empty table, "fs" a
@@ -40,7 +42,7 @@ type script struct {
 func (s *script) directive(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "new":
-		s.bench = &bench{t: t, table: newMemTable(), hash: hashName, now: 100}
+		s.bench = &bench{t: t, table: newMemTable(), hash: row.HashName, now: 100}
 	case "fs":
 		s.bench = newBench(t)
 		s.now = 2000
@@ -260,7 +262,7 @@ func (s *script) change(cmd string, a *args, w []string) (string, bool) {
 			op.Mode |= uint32(a.num(1))
 		}
 		out := s.ask(a, op)
-		if in, _ := s.view().inode(s.fresh); in != nil {
+		if in, _ := s.view().InodeRow(s.fresh); in != nil {
 			s.fresh++
 		}
 		return out, true

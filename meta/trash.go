@@ -6,35 +6,17 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file puts inodes into the trash and takes them out. An inode in the trash has no name and is no orphan.
 // See docs/internals/trash.md.
-
-// TrashRule says what happens to the files that are removed below a folder. The nearest rule above a file counts.
-type TrashRule struct {
-	Keep int64 // seconds; 0: they are freed
-	All  bool  // also those that are younger than dfs.TrashAge
-}
 
 // Bounds of the trash, in seconds.
 const (
 	TrashKeepMax = 100 * 365 * 24 * 60 * 60
 	folderGrace  = 60 * 60 // a folder stays so much longer, as long as its own trash has entries
 )
-
-func (r TrashRule) encode(b []byte) []byte {
-	if b = encodeNumber(b, uint64(r.Keep)); r.All {
-		return append(b, 1)
-	}
-	return append(b, 0)
-}
-
-func decodeTrashRule(b []byte) (TrashRule, error) {
-	d := decode("trash rule", b)
-	r := TrashRule{Keep: int64(d.Uvarint()), All: d.Byte() == 1}
-	return r, d.Done()
-}
 
 // PutTrashRule sets the rule of a folder. With Inherit, the folder has none of its own.
 type PutTrashRule struct {
@@ -67,7 +49,7 @@ func (tx *tx) putTrashRule(folder dfs.Ino, rule TrashRule, announce bool) (err e
 		err = tx.use(rules)
 	}
 	tx.memo.trashRules[folder] = rule
-	return cmp.Or(err, tx.t.Set(key1(kindTrashRule, uint64(folder)), rule.encode(nil)))
+	return cmp.Or(err, tx.t.Set(row.Key1(row.KindTrashRule, uint64(folder)), rule.Encode(nil)))
 }
 
 func (tx *tx) dropTrashRule(folder dfs.Ino) error {
@@ -75,21 +57,21 @@ func (tx *tx) dropTrashRule(folder dfs.Ino) error {
 		return nil
 	}
 	delete(tx.memo.trashRules, folder)
-	return tx.t.Delete(key1(kindTrashRule, uint64(folder)))
+	return tx.t.Delete(row.Key1(row.KindTrashRule, uint64(folder)))
 }
 
 // nearestRule walks up from a folder until own finds a rule.
 func (v View) nearestRule(folder dfs.Ino, own func(dfs.Ino) (TrashRule, bool, error)) (TrashRule, error) {
 	v.within = 0
-	for range depthMax {
+	for range DepthMax {
 		if rule, has, err := own(folder); has || err != nil || folder == dfs.RootIno {
 			return rule, err
 		}
-		in, err := v.inode(folder)
+		in, err := v.InodeRow(folder)
 		if err != nil || in == nil {
 			return TrashRule{}, err
 		}
-		folder = in.parent
+		folder = in.Parent
 	}
 	return TrashRule{}, nil
 }
@@ -97,19 +79,19 @@ func (v View) nearestRule(folder dfs.Ino, own func(dfs.Ino) (TrashRule, bool, er
 // TrashRuleOf returns the rule that counts in a folder.
 func (v View) TrashRuleOf(folder dfs.Ino) (TrashRule, error) {
 	return v.nearestRule(folder, func(ino dfs.Ino) (TrashRule, bool, error) {
-		b, err := v.r.Get(key1(kindTrashRule, uint64(ino)))
+		b, err := v.Rows.Get(row.Key1(row.KindTrashRule, uint64(ino)))
 		if err != nil || b == nil {
 			return TrashRule{}, false, err
 		}
-		rule, err := decodeTrashRule(b)
+		rule, err := row.DecodeTrashRule(b)
 		return rule, true, err
 	})
 }
 
 // trash puts an inode that has lost its last name into the trash of that folder, if a rule wants that. A folder with
 // entries in its own trash goes there in any case, so that they can be found.
-func (tx *tx) trash(in, dir *inode, name string) (trashed bool, err error) {
-	if tx.memo.rules&dfs.RuleTrash == 0 {
+func (tx *tx) trash(in, dir *row.Inode, name string) (trashed bool, err error) {
+	if tx.memo.Rules&dfs.RuleTrash == 0 {
 		return false, nil
 	}
 	nearest, needed := dir.Ino, false
@@ -132,7 +114,7 @@ func (tx *tx) trash(in, dir *inode, name string) (trashed bool, err error) {
 		}
 	}
 	now := tx.c.Time
-	in.trashed = dir.Ino
+	in.Trashed = dir.Ino
 	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
 	return true, cmp.Or(tx.hold(in),
 		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0)}))
@@ -143,7 +125,7 @@ const replacedWithin = 2
 
 // oldEnough reports whether an inode is no temporary one. From level 9 on, a file is also as old as its mtime, which mv and
 // restores keep, and as the file that it has replaced. Editors give that one the name with a tilde.
-func (tx *tx) oldEnough(in *inode, folder dfs.Ino, name string) (old bool, err error) {
+func (tx *tx) oldEnough(in *row.Inode, folder dfs.Ino, name string) (old bool, err error) {
 	now := tx.c.Time.Sec
 	if tx.memo.level >= TrustLevel && in.Btime.Sec-now >= dfs.TrashAge { // a clock was wrong, so its age is not known
 		return true, nil
@@ -163,57 +145,36 @@ func (tx *tx) oldEnough(in *inode, folder dfs.Ino, name string) (old bool, err e
 	return old, err
 }
 
-// Trashed is an entry of the trash.
-type Trashed struct {
-	Folder, Ino dfs.Ino
-	Name        string
-	Mode        uint32   // type bits
-	UID         uint32   // the user that removed it
-	Time        dfs.Time // of the removal
-	Due         int64    // when the leader may free it, in seconds since 1970
-}
-
-func (t *Trashed) encode(b []byte) []byte {
-	b = binary.AppendUvarint(appendString(encodeNumber(b, uint64(t.Mode)), t.Name), uint64(t.UID))
-	return binary.AppendVarint(appendTime(b, t.Time), t.Due)
-}
-
-func decodeTrashed(folder, ino dfs.Ino, b []byte) (Trashed, error) {
-	d := decode("trash", b)
-	t := Trashed{Folder: folder, Ino: ino, Mode: d.Uvarint32(), Name: d.String(dfs.NameMax), UID: d.Uvarint32(), Time: d.Time(), Due: d.Varint()}
-	return t, d.Done()
-}
-
-// trashKeys returns the keys of an entry, and of its two markers.
-func (v View) trashKeys(t *Trashed) (entry, name, due []byte) {
-	name = binary.BigEndian.AppendUint64(key2(kindTrashName, uint64(t.Folder), v.hash(t.Name)), uint64(t.Time.Sec)*1e9+uint64(t.Time.Nsec))
+// TrashKeys returns the keys of an entry, and of its two markers.
+func (v View) TrashKeys(t *Trashed) (entry, name, due []byte) {
+	name = binary.BigEndian.AppendUint64(row.Key2(row.KindTrashName, uint64(t.Folder), v.Hash(t.Name)), uint64(t.Time.Sec)*1e9+uint64(t.Time.Nsec))
 	name = binary.BigEndian.AppendUint64(name, uint64(t.Ino))
-	return key2(kindTrash, uint64(t.Folder), uint64(t.Ino)), name, key2(kindTrashDue, uint64(t.Due), uint64(t.Ino))
+	return row.Key2(row.KindTrash, uint64(t.Folder), uint64(t.Ino)), name, row.Key2(row.KindTrashDue, uint64(t.Due), uint64(t.Ino))
 }
 
 func (tx *tx) putTrashed(t *Trashed) error {
-	entry, name, due := tx.v.trashKeys(t)
-	return errors.Join(tx.t.Set(entry, t.encode(nil)), tx.t.Set(name, markerRow), tx.t.Set(due, markerRow))
+	entry, name, due := tx.v.TrashKeys(t)
+	return errors.Join(tx.t.Set(entry, t.Encode(nil)), tx.t.Set(name, row.Marker), tx.t.Set(due, row.Marker))
 }
 
 // takeTrashed removes the rows of an inode's entry, and returns it.
-func (tx *tx) takeTrashed(in *inode) (Trashed, error) {
-	t, err := tx.v.trashed(in.trashed, in.Ino)
+func (tx *tx) takeTrashed(in *row.Inode) (Trashed, error) {
+	t, err := tx.v.TrashRow(in.Trashed, in.Ino)
 	if err != nil {
 		return t, err
 	}
-	entry, name, due := tx.v.trashKeys(&t)
+	entry, name, due := tx.v.TrashKeys(&t)
 	return t, errors.Join(tx.t.Delete(entry), tx.t.Delete(name), tx.t.Delete(due))
 }
 
 // freeTrashed makes an inode of the trash an orphan.
-func (tx *tx) freeTrashed(in *inode) error {
+func (tx *tx) freeTrashed(in *row.Inode) error {
 	if _, err := tx.takeTrashed(in); err != nil {
 		return err
 	}
 	// A user who frees a file gets no room by keeping it open.
-	counts := in.held || tx.memo.level >= 9 && tx.tally != nil && in.IsFile()
-	in.trashed, in.expired, in.dirty = 0, !counts, true
+	counts := in.Held || tx.memo.level >= 9 && tx.tally != nil && in.IsFile()
+	in.Trashed, in.Expired, in.Dirty = 0, !counts, true
 	return cmp.Or(tx.unhold(in), tx.orphan(in.Ino))
 }
 
@@ -227,7 +188,7 @@ func (o *FreeTrash) apply(tx *tx) (Reply, error) {
 	}
 	for _, ino := range o.Inodes {
 		in, err := tx.inode(ino)
-		if err == nil && in != nil && in.trashed != 0 {
+		if err == nil && in != nil && in.Trashed != 0 {
 			err = tx.freeOrPostpone(in)
 		}
 		if err != nil {
@@ -237,7 +198,7 @@ func (o *FreeTrash) apply(tx *tx) (Reply, error) {
 	return Reply{}, nil
 }
 
-func (tx *tx) freeOrPostpone(in *inode) error {
+func (tx *tx) freeOrPostpone(in *row.Inode) error {
 	needed, err := tx.v.hasTrash(in.Ino)
 	if err != nil {
 		return err
@@ -251,15 +212,15 @@ func (tx *tx) freeOrPostpone(in *inode) error {
 }
 
 // trashVictim finds a name in the trash of a folder that the caller may remove.
-func (tx *tx) trashVictim(folder dfs.Ino, name string) (*inode, error) {
+func (tx *tx) trashVictim(folder dfs.Ino, name string) (*row.Inode, error) {
 	dir, err := tx.dir(folder)
 	if err == nil {
-		err = tx.v.may(dir, &tx.c.Cred, mayExec)
+		err = tx.v.May(dir, &tx.c.Cred, MayExec)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t, err := tx.v.trashedAs(folder, name)
+	t, err := tx.v.TrashedAs(folder, name)
 	if err != nil {
 		return nil, err
 	}
@@ -332,12 +293,12 @@ func (o *Untrash) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	t, err := tx.v.trashed(o.Folder, in.Ino)
+	t, err := tx.v.TrashRow(o.Folder, in.Ino)
 	if err == nil && t.Name != o.Name {
 		err = dfs.ENOENT
 	}
 	if err == nil {
-		_, err = tx.trashVictim(t.Folder, t.longName())
+		_, err = tx.trashVictim(t.Folder, t.LongName())
 	}
 	if err != nil {
 		return Reply{}, err
@@ -346,7 +307,7 @@ func (o *Untrash) apply(tx *tx) (Reply, error) {
 }
 
 // untrash gives an inode of the trash a free name. home says that it was in this folder, which may have become an area since.
-func (tx *tx) untrash(in *inode, folder dfs.Ino, name string, home bool) (Reply, error) {
+func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home bool) (Reply, error) {
 	parent, b, err := tx.freeName(folder, name, in.IsDir())
 	if err != nil {
 		return Reply{}, err
@@ -366,7 +327,7 @@ func (tx *tx) untrash(in *inode, folder dfs.Ino, name string, home bool) (Reply,
 	if err := tx.unhold(in); err != nil {
 		return Reply{}, err
 	}
-	in.trashed = 0
+	in.Trashed = 0
 	tx.keeper.noteNamed(in)
 	tx.change(in)
 	if err := tx.giveName(in, parent, b, name); err != nil {

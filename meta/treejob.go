@@ -2,21 +2,14 @@ package meta
 
 import (
 	"cmp"
-	"encoding/binary"
-	"fmt"
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file begins and ends the jobs that clone or remove a tree. Meanwhile the tree has no name: the job holds its top.
 // See docs/internals/trees.md.
-
-// Kinds of tree jobs.
-const (
-	JobClone  JobKind = 2
-	JobRemove JobKind = 3
-)
 
 // TreeJobLevel is the level that tree jobs need.
 const TreeJobLevel = 9
@@ -31,122 +24,10 @@ const (
 	groupsMax    = 1 << 16
 )
 
-// TreeJob is a clone or a removal.
-type TreeJob struct {
-	ID      uint64
-	Kind    JobKind
-	State   JobState
-	Stop    JobState // JobFailed or JobCancelled: it is cleaning up, and then ends in that state
-	Nonce   uint64
-	Cred    dfs.Cred
-	Within  dfs.Ino // the area of the mount that started it
-	Folder  dfs.Ino
-	Name    string // in Folder: of the clone, or of what is removed
-	Path    string // of that name, for people
-	Started dfs.Time
-	Ended   dfs.Time
-	Top     dfs.Ino // of the tree without a name; 0: there is none
-	Done    dfs.Use // inodes and bytes that are cloned, or names that are removed
-	Error   string
-
-	Source   dfs.Ino // hidden if the user has named a snapshot
-	From     dfs.Ino // the area of a source of today, when the job started
-	Snapshot uint64  // that has the source; 0: the leader has yet to create it
-	Total    dfs.Use // the clone's inodes have the numbers from Top on
-	Area     dfs.Ino // of the tree
-	Foreign  bool    // its records may have bytes that mounts of its area must not read
-	Copied   bool    // it has all its rows
-	Volume   uint64  // the key of the volume that the clone becomes; 0: none
-
-	group  uint32 // of the files whose group the user cannot give
-	next   uint64 // no row of kindCloning is before this inode
-	linked uint64 // no row of kindCloneLink is before this inode
-}
-
-// Inodes returns the numbers that a clone has taken.
-func (j *TreeJob) Inodes() Range {
-	if j.Kind != JobClone || j.Top == 0 {
-		return Range{}
-	}
-	return Range{uint64(j.Top), uint64(j.Top) + uint64(j.Total.Files)}
-}
-
-// Rights returns the credentials by which the job removes names.
-func (j *TreeJob) Rights() dfs.Cred {
-	if j.Kind == JobClone {
-		return dfs.Cred{}
-	}
-	return j.Cred
-}
-
-// Flags of the row of a tree job.
-const (
-	treeForeign = 1 << iota
-	treeCopied
-	treeVolume
-)
-
-func (j *TreeJob) encode(b []byte) []byte {
-	var flags byte
-	if j.Foreign {
-		flags |= treeForeign
-	}
-	if j.Copied {
-		flags |= treeCopied
-	}
-	if j.Volume != 0 {
-		flags |= treeVolume
-	}
-	b = append(b, rowVersion, byte(j.Kind), byte(j.State), byte(j.Stop), flags)
-	for _, n := range [...]uint64{
-		j.Nonce, uint64(j.Within), uint64(j.Folder), uint64(j.Top), uint64(j.Source), uint64(j.From), j.Snapshot, uint64(j.Area), j.next, j.linked,
-		uint64(j.Done.Bytes), uint64(j.Done.Files), uint64(j.Total.Bytes), uint64(j.Total.Files),
-		uint64(j.group), uint64(j.Cred.UID), uint64(j.Cred.GID), uint64(len(j.Cred.Groups)),
-	} {
-		b = binary.AppendUvarint(b, n)
-	}
-	for _, gid := range j.Cred.Groups {
-		b = binary.AppendUvarint(b, uint64(gid))
-	}
-	b = appendTime(appendTime(b, j.Started), j.Ended)
-	if b = appendString(appendString(appendString(b, j.Name), j.Path), j.Error); j.Volume != 0 {
-		b = binary.AppendUvarint(b, j.Volume)
-	}
-	return b
-}
-
-func decodeTreeJob(k, b []byte) (*TreeJob, error) {
-	if len(k) != 9 {
-		return nil, fmt.Errorf("meta: key %x has the wrong length", k)
-	}
-	d := decode("tree job", b)
-	ino := func() dfs.Ino { return dfs.Ino(d.Uvarint()) }
-	use := func() dfs.Use { return dfs.Use{Bytes: int64(d.Uvarint()), Files: int64(d.Uvarint())} }
-	j := &TreeJob{ID: number(k, 0), Kind: JobKind(d.Byte()), State: JobState(d.Byte()), Stop: JobState(d.Byte())}
-	flags := d.Byte()
-	if flags&^(treeForeign|treeCopied|treeVolume) != 0 {
-		d.Fail(fmt.Errorf("unknown flags %#x", flags))
-	}
-	j.Foreign, j.Copied = flags&treeForeign != 0, flags&treeCopied != 0
-	j.Nonce, j.Within, j.Folder, j.Top, j.Source, j.From = d.Uvarint(), ino(), ino(), ino(), ino(), ino()
-	j.Snapshot, j.Area = d.Uvarint(), ino()
-	j.next, j.linked, j.Done, j.Total = d.Uvarint(), d.Uvarint(), use(), use()
-	j.group, j.Cred.UID, j.Cred.GID = d.Uvarint32(), d.Uvarint32(), d.Uvarint32()
-	for range d.Count(1) {
-		j.Cred.Groups = append(j.Cred.Groups, d.Uvarint32())
-	}
-	j.Started, j.Ended = d.Time(), d.Time()
-	j.Name, j.Path, j.Error = d.String(dfs.NameMax), d.String(dfs.PathMax), d.String(errorMax)
-	if flags&treeVolume != 0 {
-		j.Volume = d.Uvarint()
-	}
-	return j, d.Done()
-}
-
 // TreeJobs lists the tree jobs that have not ended, and the last ones that have, in the order of their start.
 func (v View) TreeJobs() (list []*TreeJob, err error) {
-	err = v.r.Scan(key0(kindTreeJob), key0(kindTreeJob+1), func(k, b []byte) (bool, error) {
-		j, err := decodeTreeJob(k, b)
+	err = v.Rows.Scan(row.Key0(row.KindTreeJob), row.Key0(row.KindTreeJob+1), func(k, b []byte) (bool, error) {
+		j, err := row.DecodeTreeJob(k, b)
 		if err == nil {
 			list = append(list, j)
 		}
@@ -157,12 +38,12 @@ func (v View) TreeJobs() (list []*TreeJob, err error) {
 
 // TreeJob finds a tree job. It fails with ENOENT.
 func (v View) TreeJob(id uint64) (*TreeJob, error) {
-	k := key1(kindTreeJob, id)
-	b, err := v.r.Get(k)
+	k := row.Key1(row.KindTreeJob, id)
+	b, err := v.Rows.Get(k)
 	if err != nil || b == nil {
 		return nil, orVerdict(err, dfs.ENOENT)
 	}
-	return decodeTreeJob(k, b)
+	return row.DecodeTreeJob(k, b)
 }
 
 // treeJob reads a job for a command of the leader. It fails with EAGAIN if the job has ended.
@@ -177,7 +58,9 @@ func (tx *tx) treeJob(id uint64) (*TreeJob, error) {
 	return j, err
 }
 
-func (tx *tx) putTreeJob(j *TreeJob) error { return tx.t.Set(key1(kindTreeJob, j.ID), j.encode(nil)) }
+func (tx *tx) putTreeJob(j *TreeJob) error {
+	return tx.t.Set(row.Key1(row.KindTreeJob, j.ID), j.Encode(nil))
+}
 
 // StartTreeJob starts a job with the rights of the command. A removal takes the name away at once. Reply.Token is the job,
 // and the same nonce gets the same job again. It fails with EBUSY if there are too many jobs.
@@ -209,13 +92,13 @@ func (o *StartTreeJob) Check(v View, cred dfs.Cred) (dfs.Ino, error) {
 		if err != dfs.ENOENT || dir.Nlink == 0 || o.Name == "" {
 			return 0, orVerdict(err, dfs.EEXIST)
 		}
-		return o.Source, cmp.Or(v.may(dir, &cred, mayWrite|mayExec), v.checkSource(o.Source, &cred))
+		return o.Source, cmp.Or(v.May(dir, &cred, MayWrite|MayExec), v.checkSource(o.Source, &cred))
 	}
 	if err != nil || o.Source != 0 && o.Source != in.Ino {
 		return 0, orVerdict(err, dfs.ESTALE)
 	}
 	if err = v.mayRemove(&cred, dir, in); err == nil && in.IsDir() && in.Size > 0 {
-		err = v.may(in, &cred, mayRead|mayWrite|mayExec)
+		err = v.May(in, &cred, MayRead|MayWrite|MayExec)
 	}
 	return in.Ino, err
 }
@@ -244,7 +127,7 @@ func (o *StartTreeJob) start(tx *tx, volume uint64) (Reply, error) {
 	if o.Kind == JobRemove {
 		err = tx.detach(j)
 	} else {
-		err = j.noteSource(tx.v, o.Source)
+		err = noteSource(j, tx.v, o.Source)
 	}
 	if err != nil {
 		return Reply{}, err
@@ -252,9 +135,9 @@ func (o *StartTreeJob) start(tx *tx, volume uint64) (Reply, error) {
 	return Reply{Token: j.ID}, cmp.Or(tx.forgetJobs(all), tx.putTreeJob(j))
 }
 
-func (j *TreeJob) noteSource(v View, source dfs.Ino) error {
-	rows, in, err := v.behind(source)
-	if j.Source, j.Snapshot = source, rows.snapshot; err == nil && !source.IsHidden() {
+func noteSource(j *TreeJob, v View, source dfs.Ino) error {
+	rows, in, err := v.Behind(source)
+	if j.Source, j.Snapshot = source, rows.SnapshotNumber; err == nil && !source.IsHidden() {
 		j.From = in.Area
 	}
 	return err
@@ -289,7 +172,7 @@ func (tx *tx) forgetJobs(all []*TreeJob) (err error) {
 		if byUser[j.Cred.UID]++; byUser[j.Cred.UID] <= most && kept < treeJobsKept {
 			kept++
 		} else {
-			err = cmp.Or(err, tx.t.Delete(key1(kindTreeJob, j.ID)))
+			err = cmp.Or(err, tx.t.Delete(row.Key1(row.KindTreeJob, j.ID)))
 		}
 	}
 	return err
@@ -307,7 +190,7 @@ func (o *StopTreeJob) apply(tx *tx) (Reply, error) {
 	if err != nil || j.Stop != 0 {
 		return Reply{}, err
 	}
-	if o.State != JobFailed && o.State != JobCancelled || len(o.Error) > errorMax {
+	if o.State != JobFailed && o.State != JobCancelled || len(o.Error) > row.ErrorMax {
 		return Reply{}, dfs.EINVAL
 	}
 	j.Stop, j.Error = o.State, o.Error
@@ -333,7 +216,7 @@ func (o *EndTreeJob) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	whole := j.Kind == JobClone && j.Stop == 0
-	if left, err := tx.v.hasCloneRows(j); err != nil || left || o.Top != j.Top || whole && !j.Copied || len(o.Error) > errorMax {
+	if left, err := tx.v.hasCloneRows(j); err != nil || left || o.Top != j.Top || whole && !j.Copied || len(o.Error) > row.ErrorMax {
 		return Reply{}, orVerdict(err, dfs.EAGAIN)
 	}
 	j.State = cmp.Or(j.Stop, JobDone)
@@ -342,13 +225,7 @@ func (o *EndTreeJob) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	return Reply{}, cmp.Or(tx.endVolumeJob(j), tx.putTreeJob(j.ended(tx.c.Time)))
-}
-
-// ended drops what only a running job needs.
-func (j *TreeJob) ended(now dfs.Time) *TreeJob {
-	j.Top, j.Stop, j.Ended, j.Cred.Groups = 0, 0, now, nil
-	return j
+	return Reply{}, cmp.Or(tx.endVolumeJob(j), tx.putTreeJob(j.EndAt(tx.c.Time)))
 }
 
 // place names or frees the top of a job.
@@ -390,7 +267,7 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 		name = j.Name
 	}
 	if top.IsDir() {
-		top.parent = dir.Ino
+		top.Parent = dir.Ino
 	}
 	tx.change(top)
 	tx.changeDir(dir, 1, isDir(top))
@@ -398,7 +275,7 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 }
 
 // shelter makes a folder for root alone, and returns the place of a name in it.
-func (tx *tx) shelter(dir *inode, b *bucket, name, inner string) (*inode, *bucket, error) {
+func (tx *tx) shelter(dir *row.Inode, b *bucket, name, inner string) (*row.Inode, *bucket, error) {
 	ino, err := tx.nextIno()
 	if err != nil {
 		return nil, nil, err
@@ -409,14 +286,14 @@ func (tx *tx) shelter(dir *inode, b *bucket, name, inner string) (*inode, *bucke
 	if err := tx.giveName(in, dir, b, name); err != nil {
 		return nil, nil, err
 	}
-	b, err = tx.v.bucket(ino, inner)
+	b, err = tx.v.Bucket(ino, inner)
 	return in, b, err
 }
 
 // Home returns the folder in which the tree of a job can get a name. That is the job's folder, unless it is gone or in
 // another area by now. Then it is the top of the tree's area, or the root.
 func (v View) Home(j *TreeJob) (dfs.Ino, error) {
-	top, err := v.inode(j.Top)
+	top, err := v.InodeRow(j.Top)
 	if err != nil || top == nil {
 		return j.Folder, err
 	}
@@ -425,51 +302,10 @@ func (v View) Home(j *TreeJob) (dfs.Ino, error) {
 		return 0, err
 	}
 	for _, ino := range [...]dfs.Ino{j.Folder, area} {
-		dir, err := v.inode(ino)
+		dir, err := v.InodeRow(ino)
 		if err != nil || dir != nil && dir.Nlink > 0 && dir.Area == area {
 			return ino, err
 		}
 	}
 	return dfs.RootIno, nil
-}
-
-// heldTops counts the hold of a job as the name of its top. The job's folder may be gone, so the top counts as below the root.
-func (c *checker) heldTops() {
-	jobs, _ := c.v.TreeJobs() // readTreeJobs reports the error
-	for _, j := range jobs {
-		if c.below[j.Top] = j.Top != 0; j.Top == 0 || !c.has(j.Top) {
-			continue
-		}
-		if f := c.inodes.get(j.Top); f == nil {
-			c.ino(j.Top, "is the top of job %d, and has no row", j.ID)
-		} else {
-			f.names, f.reached = f.names+1, true
-		}
-	}
-}
-
-// readTreeJobs checks that only running clones have rows of their own.
-func (c *checker) readTreeJobs() {
-	inodes := map[uint64]Range{}
-	c.each(kindTreeJob, 1, func(k, b []byte) error {
-		j, err := decodeTreeJob(k, b)
-		if err == nil {
-			inodes[j.ID] = j.Inodes()
-		}
-		return err
-	})
-	owned := func(k []byte, ino uint64, err error) error {
-		if err == nil && !inodes[number(k, 0)].Contains(ino) {
-			c.other("key %x is of no running clone", k)
-		}
-		return err
-	}
-	c.each(kindCloning, 2, func(k, b []byte) error {
-		_, err := decodeCloning(b)
-		return owned(k, number(k, 1), err)
-	})
-	c.each(kindCloneLink, 2, func(k, b []byte) error {
-		ino, err := decodeNumber("clone link", b)
-		return owned(k, ino, err)
-	})
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
+	"dfs/meta/row"
 )
 
 func never() error { return nil }
@@ -47,7 +50,7 @@ func (x *trees) clone(cred dfs.Cred, source, folder dfs.Ino, name string, steps 
 		snapshot = x.own(&PutSnapshot{Name: fmt.Sprint("clone", x.now), By: "test"}).Token
 		defer x.own(&RemoveSnapshot{Number: snapshot})
 	}
-	plan, err := x.view().PlanClone(*x.job(id), snapshot, never)
+	plan, err := query.PlanClone(x.view(), *x.job(id), snapshot, never)
 	for op := Op(&BeginClone{Job: id, Snapshot: snapshot, Total: plan.Total}); err == nil; op = (&ContinueClone{Job: id}) {
 		if steps--; steps == -1 {
 			err = dfs.EINTR
@@ -77,7 +80,7 @@ func (x *trees) prune(id uint64) {
 		list, _ := x.view().ReadDir(dfs.Cred{}, dir, 0, 1<<20, false)
 		for _, e := range list.Entries {
 			names(e.Ino)
-			x.own(&Prune{Job: id, Entries: []Entrance{{dir, e.Name, e.Ino}}})
+			x.own(&Prune{Job: id, Entries: []Entrance{{Folder: dir, Name: e.Name, Ino: e.Ino}}})
 			x.between()
 		}
 	}
@@ -109,7 +112,7 @@ func (x *trees) make(dir dfs.Ino, name string, mode, uid, gid uint32) dfs.Ino {
 	x.nextIno++
 	x.do(&Create{Parent: dir, Name: name, Ino: ino, Mode: mode & dfs.TypeMask, Excl: true})
 	x.do(&SetAttr{Ino: ino, UID: &uid, GID: &gid})
-	x.do(&SetAttr{Ino: ino, Mode: new(mode & modePerm)})
+	x.do(&SetAttr{Ino: ino, Mode: new(mode & ModePerm)})
 	return ino
 }
 
@@ -163,15 +166,15 @@ func TestCloneIsOfOneMoment(t *testing.T) {
 
 // large makes a tree whose names, extents, xattrs and hard links each need several commands.
 func (x *trees) large() (top dfs.Ino) {
-	x.hash = hashName
+	x.hash = row.HashName
 	top = x.make(dfs.RootIno, "top", dfs.TypeDir|0o755, 0, 0)
 	sub := x.make(top, "sub", dfs.TypeDir|0o755, 0, 0)
 	linked := x.make(top, "linked", dfs.TypeFile|0o644, 0, 0)
-	for i := range cloneRows {
+	for i := range CloneRows {
 		x.do(&Link{Ino: linked, Parent: sub, Name: fmt.Sprint(i)})
 	}
 	x.do(&Link{Ino: linked, Parent: dfs.RootIno, Name: "outside"})
-	for i := range 2*cloneRows + 10 {
+	for i := range 2*CloneRows + 10 {
 		x.commit(FileCommit{Ino: linked}, uint64(i)*400, []int{i + 1})
 	}
 	for i := range 40 {
@@ -187,7 +190,7 @@ type rowCounter struct {
 }
 
 func (c rowCounter) Set(k, v []byte) error {
-	*c.rows += 1 + len(v)/cloneRowSize
+	*c.rows += 1 + len(v)/CloneRowSize
 	return c.Table.Set(k, v)
 }
 
@@ -195,11 +198,11 @@ func TestCloneWritesABoundedPartWithEachCommand(t *testing.T) {
 	x := newTrees(t, 1)
 	top, rows, most := x.large(), 0, 0
 	x.through, x.between = rowCounter{x.table, &rows}, func() { most, rows = max(most, rows), 0 }
-	if _, err := x.clone(dfs.Cred{}, top, dfs.RootIno, "copy", -1); err != nil || most > 5*cloneRows/2 {
+	if _, err := x.clone(dfs.Cred{}, top, dfs.RootIno, "copy", -1); err != nil || most > 5*CloneRows/2 {
 		t.Fatalf("%v; one command wrote %d rows", err, most)
 	}
 	was, is := x.at("top/linked"), x.at("copy/linked")
-	if is.Ino == was.Ino || x.at("copy/sub/77").Ino != is.Ino || is.Nlink != was.Nlink-1 || x.at("copy/sub").Size != cloneRows {
+	if is.Ino == was.Ino || x.at("copy/sub/77").Ino != is.Ino || is.Nlink != was.Nlink-1 || x.at("copy/sub").Size != CloneRows {
 		t.Errorf("the copy is %+v, the source %+v", is, was)
 	}
 	if fmt.Sprint(x.content(x.view(), &is, 0)) != fmt.Sprint(x.content(x.view(), &was, 0)) || x.at("copy/sub").XattrBytes != x.at("top/sub").XattrBytes {
@@ -211,7 +214,7 @@ func TestCloneWritesABoundedPartWithEachCommand(t *testing.T) {
 func TestCancelledCloneLeavesNoRow(t *testing.T) {
 	x := newTrees(t, 1)
 	top := x.large()
-	kinds := []byte{kindInode, kindDentry, kindExtent, kindXattr, kindOld, kindOldIndex, kindOrphan, kindCloning, kindCloneLink}
+	kinds := []byte{row.KindInode, row.KindDentry, row.KindExtent, row.KindXattr, row.KindOld, row.KindOldIndex, row.KindOrphan, row.KindCloning, row.KindCloneLink}
 	want := x.rows(kinds...)
 	for _, steps := range []int{0, 1, 2, 5, 7} {
 		left := steps
@@ -256,7 +259,7 @@ func TestCloneOfAUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{"": "750 1 5", "/own": "6755 1 5", "/other": "755 1 9"} {
-		if a := x.at("home/copy" + path); fmt.Sprintf("%o %d %d", a.Mode&modePerm, a.UID, a.GID) != want {
+		if a := x.at("home/copy" + path); fmt.Sprintf("%o %d %d", a.Mode&ModePerm, a.UID, a.GID) != want {
 			t.Errorf("copy%s: %+v, want %s", path, a, want)
 		}
 	}
@@ -304,7 +307,7 @@ func TestRemovalTakesOnlyWhatTheUserCouldRemove(t *testing.T) {
 		for name, mode := range map[string]uint32{"sticky": 0o1777, "fixed": 0o755, "unlisted": 0o733, "open": 0o777} {
 			x.make(x.make(top, name, dfs.TypeDir|mode, 2, 2), "f", dfs.TypeFile|0o666, 2, 2)
 		}
-		if u, err := x.view().Usage(ann, top, 0, never); err != nil || u.Closed != 2 || u.Fixed != 2 || u.Lines[0].Use.Files != 10 {
+		if u, err := query.UsageOf(x.view(), ann, top, 0, never); err != nil || u.Closed != 2 || u.Fixed != 2 || u.Lines[0].Use.Files != 10 {
 			t.Errorf("the plan: %+v, %v", u, err)
 		}
 		id := x.start(ann, StartTreeJob{Kind: JobRemove, Folder: home, Name: "top"}).Token
@@ -330,7 +333,7 @@ func TestRemovalLeavesAFolderThatWasMovedOut(t *testing.T) {
 	file := x.make(sub, "f", dfs.TypeFile, 0, 0)
 	id := x.start(dfs.Cred{}, StartTreeJob{Kind: JobRemove, Folder: dfs.RootIno, Name: "top"}).Token
 	x.do(&Rename{Parent: top, Name: "sub", NewParent: dfs.RootIno, NewName: "saved"})
-	x.own(&Prune{Job: id, Entries: []Entrance{{sub, "f", file}}})
+	x.own(&Prune{Job: id, Entries: []Entrance{{Folder: sub, Name: "f", Ino: file}}})
 	x.at("saved/f")
 }
 
@@ -348,11 +351,11 @@ func TestJobsOfOneUserAreBounded(t *testing.T) {
 	if r := x.apply(Command{Cred: dfs.Cred{UID: 1}, Op: &op}); r.Token != 3 {
 		t.Errorf("a repeated request: %+v", r)
 	}
-	for range 3 * userJobsKept {
+	for range 3 * UserJobsKept {
 		x.make(tmp, "f", dfs.TypeFile, 0, 0)
 		x.start(dfs.Cred{UID: 3}, StartTreeJob{Kind: JobRemove, Folder: tmp, Name: "f"})
 	}
-	if n := x.rows(kindTreeJob); n != UserJobsMax+1+userJobsKept+1 {
+	if n := x.rows(row.KindTreeJob); n != UserJobsMax+1+UserJobsKept+1 {
 		t.Errorf("%d jobs are kept", n)
 	}
 }
@@ -385,11 +388,11 @@ func TestUsageHasBytesFilesAndHistory(t *testing.T) {
 		0: "{[{0  {5 6} 27} {0 a {1 2} 3} {0 closed {4 3} 8} {2 inner {4 2} 0}] 0 0 <nil>}",
 		1: "{[{0  {1 4} 19} {0 a {1 2} 3} {0 closed {0 1} 0}] 1 0 <nil>}",
 	} {
-		if u, err := x.view().Usage(dfs.Cred{UID: uid}, top, 2, never); err != nil || fmt.Sprint(*u) != want {
+		if u, err := query.UsageOf(x.view(), dfs.Cred{UID: uid}, top, 2, never); err != nil || fmt.Sprint(*u) != want {
 			t.Errorf("user %d: %v, %v\nwant %s", uid, u, err, want)
 		}
 	}
-	if _, err := x.view().Usage(dfs.Cred{UID: 1}, closed, 0, never); err != dfs.EACCES {
+	if _, err := query.UsageOf(x.view(), dfs.Cred{UID: 1}, closed, 0, never); err != dfs.EACCES {
 		t.Errorf("a closed folder: %v", err)
 	}
 	for x.own(&PutArea{Ino: a}); !areaStep(x.bench, a, 100); {
@@ -397,7 +400,7 @@ func TestUsageHasBytesFilesAndHistory(t *testing.T) {
 	x.own(&PutSnapshot{Name: "area"})
 	x.commit(FileCommit{Ino: over}, 1000, []int{2})
 	want, _ := x.view().HistoryBytes(a)
-	if u, err := x.view().Usage(dfs.Cred{UID: 1}, a, 0, never); err != nil || u.AreaHistory == nil || *u.AreaHistory != want || want == 0 {
+	if u, err := query.UsageOf(x.view(), dfs.Cred{UID: 1}, a, 0, never); err != nil || u.AreaHistory == nil || *u.AreaHistory != want || want == 0 {
 		t.Errorf("an area with %d bytes of history: %+v, %v", want, u, err)
 	}
 }

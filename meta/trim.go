@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // TrimSnapshot takes an area, with the areas in it, out of a scheduled snapshot above it. Sweep then frees its old rows. It
@@ -36,23 +37,23 @@ func (o *TrimSnapshot) apply(tx *tx) (Reply, error) {
 	if err = cmp.Or(err, listsErr); err != nil {
 		return Reply{}, err
 	}
-	added := gap{upTo: s.Number} // it begins at the snapshot before, so that gaps join
+	added := row.Gap{UpTo: s.Number} // it begins at the snapshot before, so that gaps join
 	for _, list := range lists {
-		added.after = max(added.after, newestUpTo(list, s.Number-1))
+		added.After = max(added.After, newestUpTo(list, s.Number-1))
 	}
 	gaps, err := tx.memo.neededGaps(tx.v, &schedule)
-	schedule.gaps, s.partial = joinGaps(append(gaps, added)), true
+	schedule.Gaps, s.Partial = joinGaps(append(gaps, added)), true
 	delete(tx.memo.areas, o.Area)
-	return Reply{}, errors.Join(err, tx.use(RuleAreaHistory), tx.putSnapshot(&s), tx.t.Set(areaKey(tableSchedule, uint64(o.Area)), schedule.encode(nil)),
-		tx.t.Set(areaKey(tableTrimmed, s.Number), (&purging{from: key1(kindAreaIndex, s.Number)}).encode(nil)))
+	return Reply{}, errors.Join(err, tx.use(RuleAreaHistory), tx.putSnapshot(&s), tx.t.Set(row.AreaKey(row.TableSchedule, uint64(o.Area)), schedule.Encode(nil)),
+		tx.t.Set(row.AreaKey(row.TableTrimmed, s.Number), (&row.Purging{From: row.Key1(row.KindAreaIndex, s.Number)}).Encode(nil)))
 }
 
 // joinGaps sorts gaps, and joins those that touch.
-func joinGaps(gaps []gap) (joined []gap) {
-	slices.SortFunc(gaps, func(a, b gap) int { return cmp.Compare(a.after, b.after) })
+func joinGaps(gaps []row.Gap) (joined []row.Gap) {
+	slices.SortFunc(gaps, func(a, b row.Gap) int { return cmp.Compare(a.After, b.After) })
 	for _, g := range gaps {
-		if n := len(joined); n > 0 && g.after <= joined[n-1].upTo {
-			joined[n-1].upTo = max(joined[n-1].upTo, g.upTo)
+		if n := len(joined); n > 0 && g.After <= joined[n-1].UpTo {
+			joined[n-1].UpTo = max(joined[n-1].UpTo, g.UpTo)
 		} else {
 			joined = append(joined, g)
 		}
@@ -73,53 +74,53 @@ func (v View) MayTrim(s *Snapshot, area dfs.Ino) (bool, error) {
 	if err != nil || level < areaLevel || !s.Scheduled() || area == 0 || area == s.Area {
 		return false, err
 	}
-	if a, err := v.area(area); err != nil || a != nil && a.open {
+	if a, err := v.AreaRow(area); err != nil || a != nil && a.Open {
 		return false, err
 	}
 	for _, since := range [...]dfs.Ino{0, area} {
-		b, err := v.r.Get(areaKey(tableReady, uint64(since)))
+		b, err := v.Rows.Get(row.AreaKey(row.TableReady, uint64(since)))
 		if err != nil {
 			return false, err
 		}
 		if b == nil {
 			continue
 		}
-		if n, err := decodeNumber("ready", b); err != nil || n >= s.Number {
+		if n, err := row.DecodeNumber("ready", b); err != nil || n >= s.Number {
 			return false, err
 		}
 	}
-	top, err := v.of(s).inode(area)
+	top, err := v.Of(s).InodeRow(area)
 	return top != nil && top.Area == area, err
 }
 
 // noteReady notes that later snapshots have all of an area under its number, if one has only a part so. Area 0 stands for
 // all areas of lower levels.
 func (tx *tx) noteReady(area dfs.Ino) error {
-	newest, err := tx.memo.holder(tx.v, area, anySnapshot)
+	newest, err := tx.memo.Holder(tx.v, area, row.AnySnapshot)
 	if err != nil || tx.memo.level < areaLevel || newest == 0 {
 		return err
 	}
 	if area != 0 {
-		if top, err := tx.v.asOf(newest).inode(area); err != nil || top == nil || top.Area != area {
+		if top, err := tx.v.asOf(newest).InodeRow(area); err != nil || top == nil || top.Area != area {
 			return err
 		}
 	}
-	return tx.t.Set(areaKey(tableReady, uint64(area)), encodeNumber(nil, tx.memo.lastSnapshot))
+	return tx.t.Set(row.AreaKey(row.TableReady, uint64(area)), row.EncodeNumber(nil, tx.memo.LastSnapshot))
 }
 
 // sweepTrimmed passes on some old rows that a trimmed snapshot has lost, and reports whether there was such a snapshot.
 func (tx *tx) sweepTrimmed() (swept bool, err error) {
-	row, b, err := tx.t.Last(areaKey(tableTrimmed), areaKey(tableTrimmed+1))
-	if err != nil || row == nil {
+	stored, b, err := tx.t.Last(row.AreaKey(row.TableTrimmed), row.AreaKey(row.TableTrimmed+1))
+	if err != nil || stored == nil {
 		return false, err
 	}
-	row = bytes.Clone(row)
-	p, err := decodePurging(b)
+	stored = bytes.Clone(stored)
+	p, err := row.DecodePurging(b)
 	if err == nil {
-		p.from, err = tx.passOnSome(number(row, 1), p.from)
+		p.From, err = tx.passOnSome(row.Number(stored, 1), p.From)
 	}
-	if err != nil || p.from == nil {
-		return true, cmp.Or(err, tx.t.Delete(row))
+	if err != nil || p.From == nil {
+		return true, cmp.Or(err, tx.t.Delete(stored))
 	}
-	return true, tx.t.Set(row, p.encode(nil))
+	return true, tx.t.Set(stored, p.Encode(nil))
 }

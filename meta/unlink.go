@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 func (o *Unlink) apply(tx *tx) (Reply, error) {
@@ -25,10 +26,10 @@ func (o *Unlink) apply(tx *tx) (Reply, error) {
 
 // victim is a name to remove.
 type victim struct {
-	dir *inode
+	dir *row.Inode
 	b   *bucket
 	i   int
-	in  *inode // the inode at the name
+	in  *row.Inode // the inode at the name
 }
 
 // victim finds a name that the caller may remove.
@@ -47,7 +48,7 @@ func (tx *tx) victim(parent dfs.Ino, name string) (victim, error) {
 	if v.i < 0 {
 		return victim{}, dfs.ENOENT
 	}
-	if v.in, err = tx.entryInode(v.b.list[v.i]); err != nil {
+	if v.in, err = tx.entryInode(v.b.List[v.i]); err != nil {
 		return victim{}, err
 	}
 	return v, tx.v.mayRemove(&tx.c.Cred, dir, v.in)
@@ -55,7 +56,7 @@ func (tx *tx) victim(parent dfs.Ino, name string) (victim, error) {
 
 // remove removes the name.
 func (tx *tx) remove(v victim, dirs int) error {
-	name := v.b.list[v.i].name
+	name := v.b.List[v.i].Name
 	if err := tx.removeName(v.b, v.i); err != nil {
 		return err
 	}
@@ -64,10 +65,10 @@ func (tx *tx) remove(v victim, dirs int) error {
 }
 
 // entryInode reads the inode of an entry, which must be there.
-func (tx *tx) entryInode(e dentry) (*inode, error) {
-	in, err := tx.inode(e.ino)
+func (tx *tx) entryInode(e row.Dentry) (*row.Inode, error) {
+	in, err := tx.inode(e.Ino)
 	if err == nil && in == nil {
-		err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.name, e.ino)
+		err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
 	}
 	return in, err
 }

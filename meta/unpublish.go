@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
@@ -26,7 +27,7 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	if err != nil || found.object == nil && (len(found.files) == 0 || o.If != object.Condition{}) { // an outdone file goes too
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	}
-	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
+	if err := cmp.Or(r.may(dir, MayWrite|MayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
 		return Reply{}, err
 	}
 	parents, err := o.emptied(tx, r, dir, &found)
@@ -45,17 +46,17 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 
 // emptied returns the parents of the folders that go with the key, the deepest first. A folder with settings of its
 // own stays, because the next key would make it again without them.
-func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) (parents []*inode, err error) {
+func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *row.Inode, found *occupants) (parents []*row.Inode, err error) {
 	own := o.Key == ""
 	bare := own && dir.Size == 0 // the key is nothing but the folder
 	if bare && dir.Ino == o.Bucket {
 		return nil, object.Stays
 	}
-	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && !dir.s3.kept); going, own = 1, false {
-		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.parent {
+	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.S3.Implied && !dir.S3.Kept); going, own = 1, false {
+		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.Parent {
 			return nil, object.Moved
 		}
-		parent, err := r.inode(dir.parent)
+		parent, err := r.inode(dir.Parent)
 		if err != nil || parent == nil {
 			return nil, orVerdict(err, object.Moved)
 		}
@@ -67,10 +68,10 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) 
 		} else if set {
 			break
 		}
-		if !r.uploads || !dir.s3.uploads {
+		if !r.uploads || !dir.S3.Uploads {
 			err = r.v.mayRemove(r.cred, parent, dir)
 		}
-		if isVerdict(err) && !own {
+		if IsVerdict(err) && !own {
 			break
 		} else if err != nil {
 			return nil, err
@@ -82,20 +83,20 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) 
 
 // hasSettings reports whether a folder has a quota, snapshots, a trash or a policy of its own, or has got other rights than
 // its parent on a mount.
-func (tx *tx) hasSettings(dir, parent *inode) (bool, error) {
+func (tx *tx) hasSettings(dir, parent *row.Inode) (bool, error) {
 	_, trash := tx.memo.trashRules[dir.Ino]
 	switch {
-	case dir.Area == dir.Ino, !dir.s3.uploads && (trash || dir.Layout != parent.Layout):
+	case dir.Area == dir.Ino, !dir.S3.Uploads && (trash || dir.Layout != parent.Layout):
 		return true, nil
-	case !dir.s3.kept && (dir.s3.implied || dir.s3.digest.ETag != ""):
+	case !dir.S3.Kept && (dir.S3.Implied || dir.S3.Digest.ETag != ""):
 		return false, nil
 	case parent.Mode&^dir.Mode&0o055 != 0, dir.UID != parent.UID && dir.UID != tx.c.Cred.UID, dir.GID != parent.GID && dir.GID != tx.c.Cred.GID:
 		return true, nil
 	}
 	for _, name := range []string{dfs.XattrAccessACL, dfs.XattrDefaultACL} {
-		own, err := tx.v.aclBytes(dir, name)
+		own, err := tx.v.ACLBytes(dir, name)
 		own = bytes.Clone(own)
-		above, aboveErr := tx.v.aclBytes(parent, name)
+		above, aboveErr := tx.v.ACLBytes(parent, name)
 		if err = cmp.Or(err, aboveErr); err != nil || own != nil && !bytes.Equal(own, above) {
 			return true, err
 		}

@@ -5,66 +5,26 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // View reads the namespace from a table that does not change meanwhile. An error that is a dfs.Errno is the answer.
 // Any other error means that the store is broken.
 type View struct {
-	r      Reader
-	hash   func(name string) uint64
+	Rows   Reader
+	Hash   func(name string) uint64
 	within dfs.Ino    // see Within
 	joined *joinMarks // nil: none
 
 	unprotected bool // the flags of chattr do not count
 
-	snapshot uint64 // number of the snapshot that r shows; 0: the present
-	scope    *scope // of that snapshot; nil: it has everything
-	today    *View  // the present, if it has a say in permissions: see gates
+	SnapshotNumber uint64 // number of the snapshot that r shows; 0: the present
+	Scope          *scope // of that snapshot; nil: it has everything
+	today          *View  // the present, if it has a say in permissions: see gates
 }
 
 // NewView returns a view of r.
-func NewView(r Reader) View { return View{r: r, hash: hashName} }
-
-// Session is what the masters know of one client.
-type Session struct {
-	ID         dfs.SessionID
-	Nonce      uint64
-	Host       string
-	Mountpoint string
-	Version    string
-	Opened     dfs.Time
-	Restrict   dfs.Restrictions
-	Intents    bool    // its chunks may know of synced bytes that it has not sent: Replay has to come before CloseSession
-	Void       uint64  // its leases from leaders of earlier terms are revoked
-	Phase      Phase   // says whether it rests
-	Area       dfs.Ino // it sees nothing outside this folder; 0: it sees everything
-	Inodes     []Range // granted inode numbers, the latest last
-	Chunks     []Range // granted chunk sequence numbers without a record yet
-}
-
-// tallied adds what the tally says of a session.
-func (s *Session) tallied(t *tally) {
-	s.Inodes, s.Chunks, s.Restrict, s.Intents, s.Void, s.Area = t.inodes, t.chunks, t.restrict, t.intents, t.void, t.area
-	s.Phase = t.phase
-}
-
-// Master is one member of the masters' group, for people and for its address. Raft itself knows the voters.
-type Master struct {
-	ID   dfs.NodeID
-	Name string
-	Addr string
-}
-
-// Chunk is the record of one chunk.
-type Chunk struct {
-	ID        dfs.ChunkID
-	Present   uint32 // bit i: the fragment of position i is on the server that has the position now
-	Committed uint32 // bytes of each fragment file
-	Live      uint64 // bytes that extents refer to
-	Sealed    bool
-	Shared    bool          // Live may count bytes more than once
-	Owner     dfs.SessionID // the session that writes it, or has written it
-}
+func NewView(r Reader) View { return View{Rows: r, Hash: row.HashName} }
 
 // Counters sums up the state.
 type Counters struct {
@@ -80,7 +40,7 @@ type Counters struct {
 
 // GetAttr returns the attributes of an inode; ESTALE when it is gone.
 func (v View) GetAttr(ino dfs.Ino) (dfs.Attr, error) {
-	v, in, err := v.behind(ino)
+	v, in, err := v.Behind(ino)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -90,41 +50,41 @@ func (v View) GetAttr(ino dfs.Ino) (dfs.Attr, error) {
 // Writer returns the session that has written a file last, with its last piece, see dfs.Intent. It returns 0 when
 // the file was changed in another way since, or is gone.
 func (v View) Writer(ino dfs.Ino) (dfs.SessionID, uint64, error) {
-	in, err := v.inode(ino)
+	in, err := v.InodeRow(ino)
 	if err != nil || in == nil {
 		return 0, 0, err
 	}
-	return in.writer.session, in.writer.seq, nil
+	return in.Writer.Session, in.Writer.Seq, nil
 }
 
 // Access returns nil when cred may do all of mask (4 read, 2 write, 1 execute or search), else EACCES.
 func (v View) Access(cred dfs.Cred, ino dfs.Ino, mask uint32) error {
-	v, in, err := v.behind(ino)
+	v, in, err := v.Behind(ino)
 	if err != nil {
 		return err
 	}
-	return v.may(in, &cred, mask)
+	return v.May(in, &cred, mask)
 }
 
 // Extents lists at most limit extents of a file in order, from the first that ends after off. more says that there
 // are others.
 func (v View) Extents(ino dfs.Ino, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
-	v, in, err := v.behind(ino)
+	v, in, err := v.Behind(ino)
 	if err != nil {
 		return nil, false, err
 	}
 	return v.extents(in, off, limit)
 }
 
-// extentBytesMax is the length of the longest extent.
-const extentBytesMax = dfs.DataMax * dfs.FragmentBytes
+// ExtentBytesMax is the length of the longest extent.
+const ExtentBytesMax = dfs.DataMax * dfs.FragmentBytes
 
-func (v View) extents(in *inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
-	return v.extentsIn(in, off, in.Size, limit)
+func (v View) extents(in *row.Inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
+	return v.ExtentsIn(in, off, in.Size, limit)
 }
 
-// extentsIn lists at most limit extents that have bytes in [off, end).
-func (v View) extentsIn(in *inode, off, end uint64, limit int) (list []dfs.Extent, more bool, err error) {
+// ExtentsIn lists at most limit extents that have bytes in [off, end).
+func (v View) ExtentsIn(in *row.Inode, off, end uint64, limit int) (list []dfs.Extent, more bool, err error) {
 	err = v.eachRowIn(in, off, end, func(row dfs.Extent) bool {
 		for e := range Records(row) {
 			if e.End() <= off || e.Off >= end {
@@ -141,7 +101,7 @@ func (v View) extentsIn(in *inode, off, end uint64, limit int) (list []dfs.Exten
 }
 
 // eachRowIn calls fn for the rows of extents that have bytes in [off, end), until it returns false.
-func (v View) eachRowIn(in *inode, off, end uint64, fn func(dfs.Extent) bool) error {
+func (v View) eachRowIn(in *row.Inode, off, end uint64, fn func(dfs.Extent) bool) error {
 	if in.Alloc == 0 || off >= end {
 		return nil
 	}
@@ -151,8 +111,8 @@ func (v View) eachRowIn(in *inode, off, end uint64, fn func(dfs.Extent) bool) er
 			return err
 		}
 	}
-	return v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
+	return v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), off), row.Key2(row.KindExtent, in.BodyOf(), end), func(k, b []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
 		return err == nil && fn(e), err
 	})
 }
@@ -174,12 +134,12 @@ const (
 // leaves out copies that still share bytes with another file.
 func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 	var list []SmallFile
-	err := v.r.Scan(key1(kindInode, uint64(from)), key1(kindInode, uint64(to)), func(k, b []byte) (bool, error) {
-		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
-		if err != nil || v.visible(in) != nil {
+	err := v.Rows.Scan(row.Key1(row.KindInode, uint64(from)), row.Key1(row.KindInode, uint64(to)), func(k, b []byte) (bool, error) {
+		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b)
+		if err != nil || v.Visible(in) != nil {
 			return true, err
 		}
-		if in.IsFile() && in.Size <= smallBytes && in.body == 0 {
+		if in.IsFile() && in.Size <= smallBytes && in.Body == 0 {
 			list = append(list, SmallFile{Attr: in.Attr})
 		}
 		return true, nil
@@ -188,8 +148,8 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 		return list, err
 	}
 	at, rows := 0, 0
-	err = v.r.Scan(key1(kindExtent, uint64(list[0].Attr.Ino)), key1(kindExtent, uint64(to)), func(k, b []byte) (bool, error) {
-		body := dfs.Ino(number(k, 0))
+	err = v.Rows.Scan(row.Key1(row.KindExtent, uint64(list[0].Attr.Ino)), row.Key1(row.KindExtent, uint64(to)), func(k, b []byte) (bool, error) {
+		body := dfs.Ino(row.Number(k, 0))
 		for at < len(list) && list[at].Attr.Ino < body {
 			at++
 		}
@@ -199,7 +159,7 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 		if list[at].Attr.Ino != body {
 			return true, nil
 		}
-		e, err := decodeExtent(number(k, 1), b)
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
 		list[at].Extents = slices.AppendSeq(list[at].Extents, Records(e))
 		return true, err
 	})
@@ -212,39 +172,39 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 
 // Readlink returns the target of a symlink; EINVAL for anything else.
 func (v View) Readlink(ino dfs.Ino) (string, error) {
-	_, in, err := v.behind(ino)
+	_, in, err := v.Behind(ino)
 	if err != nil {
 		return "", err
 	}
 	if in.Type() != dfs.TypeLink {
 		return "", dfs.EINVAL
 	}
-	return in.target, nil
+	return in.Target, nil
 }
 
 // Bootstrapped reports whether the table holds a file system.
 func (v View) Bootstrapped() (bool, error) {
-	b, err := v.r.Get(key0(kindCluster))
+	b, err := v.Rows.Get(row.Key0(row.KindCluster))
 	return b != nil, err
 }
 
 // Map returns the cluster map with the acting servers; an empty one before Bootstrap.
 func (v View) Map() (*dfs.ClusterMap, error) {
-	cl, err := v.cluster()
+	cl, err := v.ClusterRow()
 	if err != nil {
 		return nil, err
 	}
-	m := &dfs.ClusterMap{Cluster: cl.id, Epoch: cl.epoch, Buckets: cl.buckets, Home: make(map[dfs.PG][]dfs.NodeID)}
+	m := &dfs.ClusterMap{Cluster: cl.ID, Epoch: cl.Epoch, Buckets: cl.Buckets, Home: make(map[dfs.PG][]dfs.NodeID)}
 	if m.Servers, err = v.servers(); err != nil {
 		return nil, err
 	}
-	err = v.r.Scan(key0(kindHome), key0(kindHome+1), func(k, b []byte) (bool, error) {
-		home, err := decodeHome(b)
+	err = v.Rows.Scan(row.Key0(row.KindHome), row.Key0(row.KindHome+1), func(k, b []byte) (bool, error) {
+		home, err := row.DecodeHome(b)
 		ids := make([]dfs.NodeID, len(home))
 		for i, p := range home {
-			ids[i] = p.server
+			ids[i] = p.Server
 		}
-		m.Home[dfs.PG(number(k, 0))] = ids
+		m.Home[dfs.PG(row.Number(k, 0))] = ids
 		return true, err
 	})
 	if err != nil {
@@ -257,8 +217,8 @@ func (v View) Map() (*dfs.ClusterMap, error) {
 
 // servers lists the chunk servers by id.
 func (v View) servers() (list []dfs.Server, err error) {
-	err = v.r.Scan(key0(kindServer), key0(kindServer+1), func(k, b []byte) (bool, error) {
-		s, err := decodeServer(dfs.NodeID(number(k, 0)), b)
+	err = v.Rows.Scan(row.Key0(row.KindServer), row.Key0(row.KindServer+1), func(k, b []byte) (bool, error) {
+		s, err := row.DecodeServer(dfs.NodeID(row.Number(k, 0)), b)
 		list = append(list, s)
 		return true, err
 	})
@@ -267,21 +227,21 @@ func (v View) servers() (list []dfs.Server, err error) {
 
 // Epoch returns the epoch of the map; 0 before Bootstrap.
 func (v View) Epoch() (dfs.Epoch, error) {
-	cl, err := v.cluster()
-	return cl.epoch, err
+	cl, err := v.ClusterRow()
+	return cl.Epoch, err
 }
 
 // Buckets returns the number of placement groups of each layout; 0 before Bootstrap.
 func (v View) Buckets() (uint32, error) {
-	cl, err := v.cluster()
-	return cl.buckets, err
+	cl, err := v.ClusterRow()
+	return cl.Buckets, err
 }
 
 // Layouts lists the layouts that some inode was given, in ascending order. Their placement groups need homes.
 func (v View) Layouts() ([]dfs.Layout, error) {
 	var list []dfs.Layout
-	err := v.r.Scan(key0(kindLayout), key0(kindLayout+1), func(k, _ []byte) (bool, error) {
-		list = append(list, dfs.Layout(number(k, 0)))
+	err := v.Rows.Scan(row.Key0(row.KindLayout), row.Key0(row.KindLayout+1), func(k, _ []byte) (bool, error) {
+		list = append(list, dfs.Layout(row.Number(k, 0)))
 		return true, nil
 	})
 	return list, err
@@ -289,18 +249,18 @@ func (v View) Layouts() ([]dfs.Layout, error) {
 
 // GroupChunks returns the number of chunk records in a placement group.
 func (v View) GroupChunks(pg dfs.PG) (uint64, error) {
-	b, err := v.r.Get(key1(kindGroup, uint64(pg)))
+	b, err := v.Rows.Get(row.Key1(row.KindGroup, uint64(pg)))
 	if err != nil || b == nil {
 		return 0, err
 	}
-	return decodeNumber("group", b)
+	return row.DecodeNumber("group", b)
 }
 
 // FilledGroups returns the placement groups that have chunk records. During a split it also has some of the next ones.
 func (v View) FilledGroups() (map[dfs.PG]bool, error) {
 	filled := map[dfs.PG]bool{}
-	err := v.r.Scan(key0(kindGroup), key0(kindGroup+1), func(k, _ []byte) (bool, error) {
-		filled[dfs.PG(number(k, 0))] = true
+	err := v.Rows.Scan(row.Key0(row.KindGroup), row.Key0(row.KindGroup+1), func(k, _ []byte) (bool, error) {
+		filled[dfs.PG(row.Number(k, 0))] = true
 		return true, nil
 	})
 	return filled, err
@@ -308,8 +268,8 @@ func (v View) FilledGroups() (map[dfs.PG]bool, error) {
 
 // SessionIDs lists the sessions without reading their rows.
 func (v View) SessionIDs() (ids []dfs.SessionID, err error) {
-	err = v.r.Scan(key0(kindSession), key0(kindSession+1), func(k, _ []byte) (bool, error) {
-		ids = append(ids, dfs.SessionID(number(k, 0)))
+	err = v.Rows.Scan(row.Key0(row.KindSession), row.Key0(row.KindSession+1), func(k, _ []byte) (bool, error) {
+		ids = append(ids, dfs.SessionID(row.Number(k, 0)))
 		return true, nil
 	})
 	return ids, err
@@ -317,11 +277,11 @@ func (v View) SessionIDs() (ids []dfs.SessionID, err error) {
 
 // Session finds a session; false when there is none.
 func (v View) Session(id dfs.SessionID) (Session, bool, error) {
-	b, err := v.r.Get(key1(kindSession, uint64(id)))
+	b, err := v.Rows.Get(row.Key1(row.KindSession, uint64(id)))
 	if err != nil || b == nil {
 		return Session{}, false, err
 	}
-	s, err := decodeSession(id, b)
+	s, err := row.DecodeSession(id, b)
 	if err != nil {
 		return Session{}, false, err
 	}
@@ -329,37 +289,37 @@ func (v View) Session(id dfs.SessionID) (Session, bool, error) {
 	if err != nil || t == nil {
 		return Session{}, false, err
 	}
-	s.tallied(t)
+	s.Tallied(t)
 	return *s, true, nil
 }
 
 // Sessions lists all sessions by id.
 func (v View) Sessions() ([]Session, error) {
 	var list []Session
-	err := v.r.Scan(key0(kindSession), key0(kindSession+1), func(k, b []byte) (bool, error) {
-		s, err := decodeSession(dfs.SessionID(number(k, 0)), b)
+	err := v.Rows.Scan(row.Key0(row.KindSession), row.Key0(row.KindSession+1), func(k, b []byte) (bool, error) {
+		s, err := row.DecodeSession(dfs.SessionID(row.Number(k, 0)), b)
 		list = append(list, *s)
 		return true, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	tallies := make(map[dfs.SessionID]*tally, len(list))
-	err = v.tallies(func(id dfs.SessionID, t *tally) { tallies[id] = t })
+	tallies := make(map[dfs.SessionID]*row.Tally, len(list))
+	err = v.tallies(func(id dfs.SessionID, t *row.Tally) { tallies[id] = t })
 	for i := range list {
 		if t := tallies[list[i].ID]; t != nil {
-			list[i].tallied(t)
+			list[i].Tallied(t)
 		}
 	}
 	return list, err
 }
 
 // tallies calls fn for each session, by id.
-func (v View) tallies(fn func(id dfs.SessionID, t *tally)) error {
-	return v.r.Scan(key0(kindTally), key0(kindTally+1), func(k, b []byte) (bool, error) {
-		t, err := decodeTally(b)
+func (v View) tallies(fn func(id dfs.SessionID, t *row.Tally)) error {
+	return v.Rows.Scan(row.Key0(row.KindTally), row.Key0(row.KindTally+1), func(k, b []byte) (bool, error) {
+		t, err := row.DecodeTally(b)
 		if err == nil {
-			fn(dfs.SessionID(number(k, 0)), t)
+			fn(dfs.SessionID(row.Number(k, 0)), t)
 		}
 		return true, err
 	})
@@ -368,7 +328,7 @@ func (v View) tallies(fn func(id dfs.SessionID, t *tally)) error {
 // Orphans lists at most limit orphans with numbers above after.
 func (v View) Orphans(after dfs.Ino, limit int) ([]dfs.Ino, error) {
 	var list []dfs.Ino
-	err := v.page(kindOrphan, uint64(after), limit, func(n uint64, _ []byte) error {
+	err := v.page(row.KindOrphan, uint64(after), limit, func(n uint64, _ []byte) error {
 		list = append(list, dfs.Ino(n))
 		return nil
 	})
@@ -378,8 +338,8 @@ func (v View) Orphans(after dfs.Ino, limit int) ([]dfs.Ino, error) {
 // Masters lists the masters by id.
 func (v View) Masters() ([]Master, error) {
 	var list []Master
-	err := v.r.Scan(key0(kindMaster), key0(kindMaster+1), func(k, b []byte) (bool, error) {
-		m, err := decodeMaster(dfs.NodeID(number(k, 0)), b)
+	err := v.Rows.Scan(row.Key0(row.KindMaster), row.Key0(row.KindMaster+1), func(k, b []byte) (bool, error) {
+		m, err := row.DecodeMaster(dfs.NodeID(row.Number(k, 0)), b)
 		list = append(list, m)
 		return true, err
 	})
@@ -399,8 +359,8 @@ func (v View) Chunk(id dfs.ChunkID) (Chunk, bool, error) {
 // Chunks lists at most limit chunk records with ids above after.
 func (v View) Chunks(after dfs.ChunkID, limit int) ([]Chunk, error) {
 	var list []Chunk
-	err := v.page(kindChunk, uint64(after), limit, func(n uint64, b []byte) error {
-		c, err := decodeChunk(b)
+	err := v.page(row.KindChunk, uint64(after), limit, func(n uint64, b []byte) error {
+		c, err := row.DecodeChunk(b)
 		if err != nil {
 			return err
 		}
@@ -413,18 +373,18 @@ func (v View) Chunks(after dfs.ChunkID, limit int) ([]Chunk, error) {
 
 // EachChunk calls fn for all chunk records in order, until fn fails. It reads each home once.
 func (v View) EachChunk(fn func(Chunk) error) error {
-	cl, err := v.cluster()
+	cl, err := v.ClusterRow()
 	if err != nil {
 		return err
 	}
-	homes := map[dfs.PG][]position{}
-	return v.r.Scan(key0(kindChunk), key0(kindChunk+1), func(k, b []byte) (bool, error) {
-		id := dfs.ChunkID(number(k, 0))
-		c, err := decodeChunk(b)
+	homes := map[dfs.PG][]row.Position{}
+	return v.Rows.Scan(row.Key0(row.KindChunk), row.Key0(row.KindChunk+1), func(k, b []byte) (bool, error) {
+		id := dfs.ChunkID(row.Number(k, 0))
+		c, err := row.DecodeChunk(b)
 		if err != nil {
 			return false, err
 		}
-		pg := id.PG(cl.buckets)
+		pg := id.PG(cl.Buckets)
 		home, known := homes[pg]
 		if !known {
 			if home, err = v.home(pg); err != nil {
@@ -432,37 +392,33 @@ func (v View) EachChunk(fn func(Chunk) error) error {
 			}
 			homes[pg] = home
 		}
-		return true, fn(c.exported(id, home))
+		return true, fn(c.Exported(id, home))
 	})
 }
 
 // EachExtent calls fn for all extents of all files, until fn fails. ino is the number under which the extent is
 // kept. That is the number of its file, unless much was truncated at once: see truncate.
 func (v View) EachExtent(fn func(ino dfs.Ino, e dfs.Extent) error) error {
-	return v.r.Scan(key0(kindExtent), key0(kindExtent+1), func(k, b []byte) (bool, error) {
-		return true, eachRecord(k, b, fn)
+	return v.Rows.Scan(row.Key0(row.KindExtent), row.Key0(row.KindExtent+1), func(k, b []byte) (bool, error) {
+		return true, EachRecord(k, b, fn)
 	})
 }
 
 // export converts a record, with the fragments that are there now.
-func (v View) export(id dfs.ChunkID, c *chunk) (Chunk, error) {
-	cl, err := v.cluster()
+func (v View) export(id dfs.ChunkID, c *row.ChunkState) (Chunk, error) {
+	cl, err := v.ClusterRow()
 	if err != nil {
 		return Chunk{}, err
 	}
-	home, err := v.home(id.PG(cl.buckets))
-	return c.exported(id, home), err
-}
-
-func (c *chunk) exported(id dfs.ChunkID, home []position) Chunk {
-	return Chunk{ID: id, Present: c.presentNow(home), Committed: c.committed, Live: c.live, Sealed: c.sealed, Shared: c.shared, Owner: c.owner}
+	home, err := v.home(id.PG(cl.Buckets))
+	return c.Exported(id, home), err
 }
 
 // Unsealed lists the chunks that a session may still write, if it has committed some bytes of them.
 func (v View) Unsealed(id dfs.SessionID) (list []Chunk, err error) {
 	var ids []dfs.ChunkID
-	err = v.r.Scan(key1(kindUnsealed, uint64(id)), after(kindUnsealed, uint64(id)), func(k, _ []byte) (bool, error) {
-		ids = append(ids, dfs.ChunkID(number(k, 1)))
+	err = v.Rows.Scan(row.Key1(row.KindUnsealed, uint64(id)), row.After(row.KindUnsealed, uint64(id)), func(k, _ []byte) (bool, error) {
+		ids = append(ids, dfs.ChunkID(row.Number(k, 1)))
 		return true, nil
 	})
 	for _, id := range ids {
@@ -480,7 +436,7 @@ func (v View) Unsealed(id dfs.SessionID) (list []Chunk, err error) {
 // Droppable lists at most limit chunks that DropChunks would drop, with ids above after.
 func (v View) Droppable(after dfs.ChunkID, limit int) ([]dfs.ChunkID, error) {
 	var list []dfs.ChunkID
-	err := v.page(kindDroppable, uint64(after), limit, func(n uint64, _ []byte) error {
+	err := v.page(row.KindDroppable, uint64(after), limit, func(n uint64, _ []byte) error {
 		list = append(list, dfs.ChunkID(n))
 		return nil
 	})
@@ -492,9 +448,9 @@ func (v View) page(kind byte, above uint64, limit int, fn func(n uint64, b []byt
 	if limit <= 0 {
 		return nil
 	}
-	return v.r.Scan(after(kind, above), key0(kind+1), func(k, b []byte) (bool, error) {
+	return v.Rows.Scan(row.After(kind, above), row.Key0(kind+1), func(k, b []byte) (bool, error) {
 		limit--
-		return limit > 0, fn(number(k, 0), b)
+		return limit > 0, fn(row.Number(k, 0), b)
 	})
 }
 
@@ -508,7 +464,7 @@ func (v View) Deletable(server dfs.NodeID, chunks []dfs.ChunkID) ([]dfs.ChunkID,
 	var granted []Range // computed when it is needed
 	var list []dfs.ChunkID
 	for _, id := range chunks {
-		b, err := v.r.Get(key1(kindChunk, uint64(id)))
+		b, err := v.Rows.Get(row.Key1(row.KindChunk, uint64(id)))
 		if err != nil {
 			return nil, err
 		}
@@ -523,11 +479,11 @@ func (v View) Deletable(server dfs.NodeID, chunks []dfs.ChunkID) ([]dfs.ChunkID,
 			continue
 		}
 		if granted == nil {
-			if granted, err = v.granted(); err != nil {
+			if granted, err = v.Granted(); err != nil {
 				return nil, err
 			}
 		}
-		if !contains(granted, id.Seq()) {
+		if !Contains(granted, id.Seq()) {
 			list = append(list, id)
 		}
 	}
@@ -535,147 +491,150 @@ func (v View) Deletable(server dfs.NodeID, chunks []dfs.ChunkID) ([]dfs.ChunkID,
 }
 
 // moved reports whether a chunk is whole without the server's fragment.
-func (v View) moved(server dfs.NodeID, id dfs.ChunkID, row []byte) (bool, error) {
-	cl, err := v.cluster()
+func (v View) moved(server dfs.NodeID, id dfs.ChunkID, stored []byte) (bool, error) {
+	cl, err := v.ClusterRow()
 	if err != nil {
 		return false, err
 	}
-	home, err := v.home(id.PG(cl.buckets))
-	if err != nil || server == 0 || slices.ContainsFunc(home, func(p position) bool { return p.server == server }) {
+	home, err := v.home(id.PG(cl.Buckets))
+	if err != nil || server == 0 || slices.ContainsFunc(home, func(p row.Position) bool { return p.Server == server }) {
 		return false, err
 	}
-	c, err := decodeChunk(row)
-	return err == nil && len(home) > 0 && c.sealed && c.committed > 0 && c.presentNow(home) == 1<<len(home)-1, err
+	c, err := row.DecodeChunk(stored)
+	return err == nil && len(home) > 0 && c.Sealed && c.Committed > 0 && c.PresentNow(home) == 1<<len(home)-1, err
 }
 
-// granted lists, in order, the sequence numbers of chunks that may have no record yet: those of live sessions, and
+// Granted lists, in order, the sequence numbers of chunks that may have no record yet: those of live sessions, and
 // those that no session was given. A server cannot have a chunk of the latter from this cluster, so an admin has to
 // look.
-func (v View) granted() ([]Range, error) {
-	c, err := v.counters()
+func (v View) Granted() ([]Range, error) {
+	c, err := v.CountersRow()
 	if err != nil {
 		return nil, err
 	}
-	list := []Range{{c.nextChunk, 1 << dfs.ChunkSeqBits}}
-	if err := v.tallies(func(_ dfs.SessionID, t *tally) { list = append(list, t.chunks...) }); err != nil {
+	list := []Range{{From: c.NextChunk, To: 1 << dfs.ChunkSeqBits}}
+	if err := v.tallies(func(_ dfs.SessionID, t *row.Tally) { list = append(list, t.Chunks...) }); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(list, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
 	return list, nil
 }
 
-// contains finds n in ranges that are in order and do not overlap.
-func contains(list []Range, n uint64) bool {
+// Contains finds n in ranges that are in order and do not overlap.
+func Contains(list []Range, n uint64) bool {
 	i, found := slices.BinarySearchFunc(list, n, func(r Range, n uint64) int { return cmp.Compare(r.From, n) })
 	return found && list[i].Contains(n) || i > 0 && list[i-1].Contains(n)
 }
 
 // Counters sums up the state.
 func (v View) Counters() (Counters, error) {
-	c, err := v.counters()
+	c, err := v.CountersRow()
 	if err != nil {
 		return Counters{}, err
 	}
-	sum := c.counts
-	err = v.tallies(func(_ dfs.SessionID, t *tally) { sum.add(t.counts) })
+	sum := c.Counts
+	err = v.tallies(func(_ dfs.SessionID, t *row.Tally) { sum.Add(t.Counts) })
 	return Counters{
-		Inodes: uint64(sum.files), Orphans: uint64(sum.orphans), Chunks: uint64(sum.records), Bytes: uint64(sum.bytes),
-		Sessions: c.sessions, NextIno: c.nextIno, NextChunk: c.nextChunk, NextSession: c.nextSession,
+		Inodes: uint64(sum.Files), Orphans: uint64(sum.Orphans), Chunks: uint64(sum.Records), Bytes: uint64(sum.Bytes),
+		Sessions: c.Sessions, NextIno: c.NextIno, NextChunk: c.NextChunk, NextSession: c.NextSession,
 	}, err
 }
 
 // These read one row each; nil or zero when it is absent.
 
-func (v View) inode(ino dfs.Ino) (*inode, error) {
+// InodeRow returns the row of an inode; nil if the view does not have it.
+func (v View) InodeRow(ino dfs.Ino) (*row.Inode, error) {
 	var buf [9]byte
-	b, err := v.r.Get(appendKey1(buf[:0], kindInode, uint64(ino)))
+	b, err := v.Rows.Get(row.AppendKey1(buf[:0], row.KindInode, uint64(ino)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	in, err := decodeInode(ino, b)
-	if err != nil || v.snapshot != 0 && in.Nlink == 0 {
+	in, err := row.DecodeInode(ino, b)
+	if err != nil || v.SnapshotNumber != 0 && in.Nlink == 0 {
 		return nil, err
 	}
 	if has, err := v.covers(in.Area); !has {
 		return nil, err
 	}
-	return in, v.visible(in)
+	return in, v.Visible(in)
 }
 
-// stale reads an inode that the caller knows by number; ESTALE when it is gone.
-func (v View) stale(ino dfs.Ino) (*inode, error) {
-	in, err := v.inode(ino)
+// ExistingInode reads an inode that the caller knows by number; ESTALE when it is gone.
+func (v View) ExistingInode(ino dfs.Ino) (*row.Inode, error) {
+	in, err := v.InodeRow(ino)
 	if err == nil && in == nil {
 		err = dfs.ESTALE
 	}
 	return in, err
 }
 
-func (v View) chunk(id dfs.ChunkID) (*chunk, error) {
-	b, err := v.r.Get(key1(kindChunk, uint64(id)))
+func (v View) chunk(id dfs.ChunkID) (*row.ChunkState, error) {
+	b, err := v.Rows.Get(row.Key1(row.KindChunk, uint64(id)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeChunk(b)
+	return row.DecodeChunk(b)
 }
 
-func (v View) tally(id dfs.SessionID) (*tally, error) {
+func (v View) tally(id dfs.SessionID) (*row.Tally, error) {
 	var buf [9]byte
-	b, err := v.r.Get(appendKey1(buf[:0], kindTally, uint64(id)))
+	b, err := v.Rows.Get(row.AppendKey1(buf[:0], row.KindTally, uint64(id)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeTally(b)
+	return row.DecodeTally(b)
 }
 
-func (v View) counters() (counters, error) {
-	b, err := v.r.Get(key0(kindCounters))
+// CountersRow returns the global counters, without the tallies of open sessions.
+func (v View) CountersRow() (row.Counters, error) {
+	b, err := v.Rows.Get(row.Key0(row.KindCounters))
 	if err != nil || b == nil {
-		return counters{}, err
+		return row.Counters{}, err
 	}
-	return decodeCounters(b)
+	return row.DecodeCounters(b)
 }
 
-func (v View) cluster() (cluster, error) {
-	b, err := v.r.Get(key0(kindCluster))
+// ClusterRow returns the row of the cluster.
+func (v View) ClusterRow() (row.Cluster, error) {
+	b, err := v.Rows.Get(row.Key0(row.KindCluster))
 	if err != nil || b == nil {
-		return cluster{}, err
+		return row.Cluster{}, err
 	}
-	return decodeCluster(b)
+	return row.DecodeCluster(b)
 }
 
-func (v View) home(pg dfs.PG) ([]position, error) {
-	b, err := v.r.Get(key1(kindHome, uint64(pg)))
+func (v View) home(pg dfs.PG) ([]row.Position, error) {
+	b, err := v.Rows.Get(row.Key1(row.KindHome, uint64(pg)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	return decodeHome(b)
+	return row.DecodeHome(b)
 }
 
 // acting returns the home of a placement group, and by position the servers that act now: dfs.ClusterMap.Derive for
 // one group.
-func (v View) acting(pg dfs.PG) (home []position, acting []dfs.NodeID, err error) {
+func (v View) acting(pg dfs.PG) (home []row.Position, acting []dfs.NodeID, err error) {
 	if home, err = v.home(pg); err != nil {
 		return nil, nil, err
 	}
 	acting = make([]dfs.NodeID, len(home))
 	for i, p := range home {
-		if p.server == 0 {
+		if p.Server == 0 {
 			continue
 		}
-		b, err := v.r.Get(key1(kindServer, uint64(p.server)))
+		b, err := v.Rows.Get(row.Key1(row.KindServer, uint64(p.Server)))
 		if err != nil {
 			return nil, nil, err
 		}
 		if b == nil {
 			continue
 		}
-		s, err := decodeServer(p.server, b)
+		s, err := row.DecodeServer(p.Server, b)
 		if err != nil {
 			return nil, nil, err
 		}
 		if s.State == dfs.ServerUp || s.State == dfs.ServerDrain {
-			acting[i] = p.server
+			acting[i] = p.Server
 		}
 	}
 	return home, acting, nil
@@ -683,5 +642,5 @@ func (v View) acting(pg dfs.PG) (home []position, acting []dfs.NodeID, err error
 
 // EachRow calls fn for all rows in order, until fn fails. It serves to compare two tables.
 func (v View) EachRow(fn func(k, row []byte) error) error {
-	return v.r.Scan([]byte{0}, []byte{0xff}, func(k, row []byte) (bool, error) { return true, fn(k, row) })
+	return v.Rows.Scan([]byte{0}, []byte{0xff}, func(k, row []byte) (bool, error) { return true, fn(k, row) })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file makes and removes volumes. Each takes one command, whatever else the file system has. See docs/internals/volumes.md.
@@ -48,7 +49,7 @@ func (o *Volume) Ready() bool { return o.Job == 0 && o.Error == "" }
 
 // Encode returns the value of the entry.
 func (o *Volume) Encode() []byte {
-	b := []byte{rowVersion}
+	b := []byte{row.Version}
 	s := &o.Schedule
 	for _, n := range [...]uint64{
 		o.Key, o.Serial, uint64(o.Folder), uint64(o.Top), o.Job, uint64(o.Max.Bytes), uint64(o.Max.Files), uint64(o.Layout),
@@ -59,21 +60,21 @@ func (o *Volume) Encode() []byte {
 	if b = append(b, 0); o.Trash.All {
 		b[len(b)-1] = 1
 	}
-	b = appendTime(b, o.Made)
+	b = row.AppendTime(b, o.Made)
 	for _, text := range [...]string{o.Name, o.Error, o.Claim, o.SourceVolume, o.SourceSnapshot} {
-		b = appendString(b, text)
+		b = row.AppendString(b, text)
 	}
 	return b
 }
 
 // DecodeVolume reads what Encode has returned.
 func DecodeVolume(b []byte) (Volume, error) {
-	d := decode("volume", b)
+	d := row.Decode("volume", b)
 	span := func() time.Duration { return time.Duration(d.Uvarint()) }
 	o := Volume{Key: d.Uvarint(), Serial: d.Uvarint(), Folder: dfs.Ino(d.Uvarint()), Top: dfs.Ino(d.Uvarint()), Job: d.Uvarint()}
 	o.Max, o.Layout = dfs.Use{Bytes: int64(d.Uvarint()), Files: int64(d.Uvarint())}, dfs.Layout(d.Uvarint32())
-	o.Schedule, o.Trash, o.Made = Schedule{span(), span(), span(), span()}, TrashRule{Keep: int64(d.Uvarint()), All: d.Byte() == 1}, d.Time()
-	o.Name, o.Error = d.String(dfs.NameMax), d.String(errorMax)
+	o.Schedule, o.Trash, o.Made = Schedule{Every: span(), All: span(), Hourly: span(), Daily: span()}, TrashRule{Keep: int64(d.Uvarint()), All: d.Byte() == 1}, d.Time()
+	o.Name, o.Error = d.String(dfs.NameMax), d.String(row.ErrorMax)
 	o.Claim, o.SourceVolume, o.SourceSnapshot = d.String(VolumeTextMax), d.String(VolumeTextMax), d.String(VolumeTextMax)
 	return o, d.Done()
 }
@@ -168,11 +169,11 @@ func (tx *tx) makeEmptyVolume(x *Volume) error {
 
 // fenceVolume makes a new top an area with a quota and a trash rule. It has no inode yet, so there is nothing to number or count.
 func (tx *tx) fenceVolume(x *Volume) error {
-	if err := tx.t.Set(key1(kindArea, uint64(x.Top)), (&area{above: x.Folder, whole: true}).encode(nil)); err != nil {
+	if err := tx.t.Set(row.Key1(row.KindArea, uint64(x.Top)), (&row.Area{Above: x.Folder, Whole: true}).Encode(nil)); err != nil {
 		return err
 	}
 	return errors.Join(
-		tx.putQuota(&Quota{ID: QuotaID{FolderQuota, uint64(x.Top)}, Max: x.Max, Counted: true, Since: tx.c.Time}),
+		tx.putQuota(&Quota{ID: QuotaID{Kind: FolderQuota, Number: uint64(x.Top)}, Max: x.Max, Counted: true, Since: tx.c.Time}),
 		tx.putTrashRule(x.Top, x.Trash, x.Trash.Keep > 0),
 	)
 }
@@ -180,7 +181,7 @@ func (tx *tx) fenceVolume(x *Volume) error {
 // scheduleVolume gives a volume its own schedule, so that the scheduled snapshots above leave it out.
 func (tx *tx) scheduleVolume(top dfs.Ino, s Schedule) error {
 	_, err := (&PutSchedule{Area: top, Own: true, Schedule: s}).apply(tx)
-	if isVerdict(err) { // the folders above have taken the last band meanwhile
+	if IsVerdict(err) { // the folders above have taken the last band meanwhile
 		return nil
 	}
 	return err
@@ -241,12 +242,12 @@ func (o *RemoveVolume) apply(tx *tx) (Reply, error) {
 	case o.Folder != 0 && x.Top != 0:
 		err = o.removeTop(tx, x)
 	case x.Ready() && !x.IsView(): // its clone may have got the name just now
-		if a, failure := tx.v.Lookup(dfs.Cred{Checked: true}, x.Folder, x.Name); failure != nil && !isVerdict(failure) || a.Ino == x.Top {
+		if a, failure := tx.v.Lookup(dfs.Cred{Checked: true}, x.Folder, x.Name); failure != nil && !IsVerdict(failure) || a.Ino == x.Top {
 			err = orVerdict(failure, dfs.ESTALE)
 		}
 	}
 	if err == nil && x.Top != 0 && !x.IsView() {
-		err = tx.putEntry(&Entry{Table: RemovedVolumeTable, Key: uint64(x.Top), Revision: 1, Value: markerRow})
+		err = tx.putEntry(&Entry{Table: RemovedVolumeTable, Key: uint64(x.Top), Revision: 1, Value: row.Marker})
 	}
 	if err != nil {
 		return Reply{}, err
@@ -284,14 +285,14 @@ func (v View) Forgettable(top dfs.Ino) (bool, error) {
 // AreasInUse returns the areas that an orphan counts for, or that are above another area.
 func (v View) AreasInUse() (map[dfs.Ino]bool, error) {
 	used := map[dfs.Ino]bool{}
-	err := v.r.Scan(key0(kindOrphan), key0(kindOrphan+1), func(k, _ []byte) (bool, error) {
-		area, _, err := v.areaOf(dfs.Ino(number(k, 0)))
+	err := v.Rows.Scan(row.Key0(row.KindOrphan), row.Key0(row.KindOrphan+1), func(k, _ []byte) (bool, error) {
+		area, _, err := v.areaOf(dfs.Ino(row.Number(k, 0)))
 		used[area] = true
 		return true, err
 	})
-	return used, cmp.Or(err, v.r.Scan(key0(kindArea), key0(kindArea+1), func(_, b []byte) (bool, error) {
-		a, err := decodeArea(b)
-		used[a.above] = true
+	return used, cmp.Or(err, v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(_, b []byte) (bool, error) {
+		a, err := row.DecodeArea(b)
+		used[a.Above] = true
 		return true, err
 	}))
 }
@@ -312,23 +313,7 @@ func (o *ForgetVolume) apply(tx *tx) (Reply, error) {
 	}
 	delete(tx.memo.areas, o.Top)
 	return Reply{}, errors.Join(
-		tx.t.Delete(key1(kindArea, uint64(o.Top))), tx.t.Delete(areaKey(tableReady, uint64(o.Top))),
+		tx.t.Delete(row.Key1(row.KindArea, uint64(o.Top))), tx.t.Delete(row.AreaKey(row.TableReady, uint64(o.Top))),
 		tx.putEntry(&Entry{Table: RemovedVolumeTable, Key: uint64(o.Top)}),
 	)
-}
-
-// readVolumes checks that each unfinished volume has its job.
-func (c *checker) readVolumes() {
-	err := c.v.EachVolume(0, func(x *Volume) (bool, error) {
-		if x.Job == 0 {
-			return true, nil
-		}
-		if j, err := c.v.TreeJob(x.Job); err != nil || j.State.Ended() || j.Volume != x.Key || j.Top != x.Top {
-			c.other("volume %q waits for job %d, which does not clone it", x.Name, x.Job)
-		}
-		return true, nil
-	})
-	if err != nil {
-		c.other("reading volumes: %v", err)
-	}
 }

@@ -1,4 +1,4 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 func TestVolumeCostsTheSameBesideManyFiles(t *testing.T) {
@@ -32,7 +34,7 @@ func TestVolumeCostsTheSameBesideManyFiles(t *testing.T) {
 			t.Fatal(r.Errno)
 		}
 		costs["delete"] = rows
-		if problems := check(f.view()); len(problems) > 0 {
+		if problems := query.CheckView(f.view()); len(problems) > 0 {
 			t.Error(problems)
 		}
 		return costs

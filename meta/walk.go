@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // This file reads the rows of many inodes at once. A scan passes a row much faster than a search finds one,
@@ -21,17 +22,17 @@ const (
 	walkFolder = 1 << 12 // folders whose names it reads at once
 )
 
-// eachOf calls fn for the rows of a kind that belong to items, until it returns false or an error. It sorts the items by
+// EachOf calls fn for the rows of a kind that belong to items, until it returns false or an error. It sorts the items by
 // their numbers. fn gets all items with the row's number.
-func eachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, fn func(same []T, k, row []byte) (bool, error)) error {
+func EachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, fn func(same []T, k, row []byte) (bool, error)) error {
 	slices.SortFunc(items, func(a, b T) int { return cmp.Compare(numberOf(a), numberOf(b)) })
 	for end, more := 0, true; len(items) > 0 && more; {
 		for end = max(end, 1); end < len(items) && numberOf(items[end])-numberOf(items[end-1]) <= gapMax; {
 			end++
 		}
 		at, next, passed := 0, end, 0
-		err := scan(key1(kind, numberOf(items[0])), after(kind, numberOf(items[end-1])), func(k, row []byte) (_ bool, err error) {
-			n := number(k, 0)
+		err := scan(row.Key1(kind, numberOf(items[0])), row.After(kind, numberOf(items[end-1])), func(k, stored []byte) (_ bool, err error) {
+			n := row.Number(k, 0)
 			for numberOf(items[at]) < n {
 				at++
 			}
@@ -41,7 +42,7 @@ func eachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, 
 			}
 			if same > at {
 				passed = 0
-				more, err = fn(items[at:same], k, row)
+				more, err = fn(items[at:same], k, stored)
 			} else if passed++; passed > passMax {
 				next = at
 				return false, nil
@@ -57,8 +58,8 @@ func eachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, 
 }
 
 // named decodes the row of an inode that an entry leads to. It returns nil if the snapshot lacks the inode.
-func (v View) named(ino dfs.Ino, row []byte) (*inode, error) {
-	in, err := decodeInode(ino, row)
+func (v View) named(ino dfs.Ino, stored []byte) (*row.Inode, error) {
+	in, err := row.DecodeInode(ino, stored)
 	if err != nil || in.Nlink == 0 {
 		return nil, err
 	}
@@ -68,39 +69,39 @@ func (v View) named(ino dfs.Ino, row []byte) (*inode, error) {
 	return in, nil
 }
 
-// walked is a folder of a walk.
-type walked struct {
-	*inode
-	up   *walked // nil: it is the top
-	name string
+// Walked is a folder of a walk.
+type Walked struct {
+	*row.Inode
+	Up   *Walked // nil: it is the top
+	Name string
 
-	line     int    // for Usage
-	depth    uint32 // likewise
-	writable bool   // likewise
+	Line     int    // for Usage
+	Depth    uint32 // likewise
+	Writable bool   // likewise
 }
 
-// path returns the path of a name in the folder, from the top.
-func (w *walked) path(name string) string {
-	for ; w != nil && w.up != nil && len(name) < dfs.PathMax; w = w.up {
-		name = w.name + "/" + name
+// Path returns the path of a name in the folder, from the top.
+func (w *Walked) Path(name string) string {
+	for ; w != nil && w.Up != nil && len(name) < dfs.PathMax; w = w.Up {
+		name = w.Name + "/" + name
 	}
 	return name
 }
 
-// walk calls visit for each name below a folder, in no order. visit returns the folders to enter, and else nil.
-func (v View) walk(top *walked, visit func(dir *walked, name string, in *inode) (*walked, error)) error {
+// WalkTree calls visit for each name below a folder, in no order. visit returns the folders to enter, and else nil.
+func (v View) WalkTree(top *Walked, visit func(dir *Walked, name string, in *row.Inode) (*Walked, error)) error {
 	type found struct {
 		ino  dfs.Ino
-		dir  *walked
+		dir  *Walked
 		name string
 	}
-	todo := []*walked{top}
+	todo := []*Walked{top}
 	var names []found
 	readInodes := func() error {
-		err := eachOf(v.r.Scan, kindInode, names, func(f found) uint64 { return uint64(f.ino) }, func(same []found, _, row []byte) (bool, error) {
+		err := EachOf(v.Rows.Scan, row.KindInode, names, func(f found) uint64 { return uint64(f.ino) }, func(same []found, _, row []byte) (bool, error) {
 			in, err := v.named(same[0].ino, row)
 			for i := 0; i < len(same) && err == nil && in != nil; i++ {
-				var dir *walked
+				var dir *Walked
 				if dir, err = visit(same[i].dir, same[i].name, in); dir != nil {
 					todo = append(todo, dir)
 				}
@@ -119,10 +120,10 @@ func (v View) walk(top *walked, visit func(dir *walked, name string, in *inode) 
 			entries += dir.Size
 		}
 		names = slices.Grow(names, int(min(entries, walkNames))) // to grow it name by name would cost a fifth of the walk
-		err := eachOf(v.r.Scan, kindDentry, dirs, func(w *walked) uint64 { return uint64(w.Ino) }, func(dir []*walked, _, row []byte) (bool, error) {
-			list, err := decodeDentries(row)
+		err := EachOf(v.Rows.Scan, row.KindDentry, dirs, func(w *Walked) uint64 { return uint64(w.Ino) }, func(dir []*Walked, _, stored []byte) (bool, error) {
+			list, err := row.DecodeDentries(stored)
 			for _, e := range list {
-				names = append(names, found{e.ino, dir[0], e.name})
+				names = append(names, found{e.Ino, dir[0], e.Name})
 			}
 			if err == nil && len(names) >= walkNames {
 				err = readInodes()
@@ -136,10 +137,11 @@ func (v View) walk(top *walked, visit func(dir *walked, name string, in *inode) 
 	return nil
 }
 
-// firstNames tells the first name of an inode from its further ones.
-type firstNames map[dfs.Ino]bool
+// FirstNames tells the first name of an inode from its further ones.
+type FirstNames map[dfs.Ino]bool
 
-func (seen firstNames) first(in *inode) bool {
+// First reports whether the walk meets an inode for the first time.
+func (seen FirstNames) First(in *row.Inode) bool {
 	if in.IsDir() || in.Nlink == 1 {
 		return true
 	}

@@ -1,20 +1,21 @@
-package meta
+package meta_test
 
 import (
 	"fmt"
 	"testing"
 
 	"dfs"
+	. "dfs/meta"
 )
 
 // From level 8 on, only a change of bytes or size raises Written. Below it, each change does, and rows stay as they were.
 func TestWrittenIsTheVersionOfTheBytes(t *testing.T) {
 	const file, other, n = dfs.Ino(16), dfs.Ino(17), 64 << 10
 	commit := func(chunk uint64, f FileCommit) Op {
-		f.Extents = []dfs.Extent{{Len: n, Chunk: testChunk(chunk), Record: firstRecord, RecordLen: n}}
+		f.Extents = []dfs.Extent{{Len: n, Chunk: testChunk(chunk), Record: FirstRecord, RecordLen: n}}
 		return &Commit{Chunks: []ChunkCommit{{Chunk: testChunk(chunk), Committed: 16 << 20, Servers: allThree()}}, Files: []FileCommit{f}}
 	}
-	first := dfs.Extent{Len: n, Chunk: testChunk(1), Record: firstRecord, RecordLen: n}
+	first := dfs.Extent{Len: n, Chunk: testChunk(1), Record: FirstRecord, RecordLen: n}
 	steps := []struct {
 		what   string
 		op     Op
@@ -40,7 +41,7 @@ func TestWrittenIsTheVersionOfTheBytes(t *testing.T) {
 		{"a copy from it", &CopyRange{From: file, To: other, Len: n}, false},
 		{"a copy into it", &CopyRange{From: other, To: file, FromOff: 20, Len: 10}, true},
 	}
-	for _, level := range []uint32{writtenLevel - 1, writtenLevel} {
+	for _, level := range []uint32{WrittenLevel - 1, WrittenLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			b := newBench(t)
 			b.do(&Create{Parent: 1, Name: "f", Ino: file, Mode: dfs.TypeFile | 0o644})
@@ -59,7 +60,7 @@ func TestWrittenIsTheVersionOfTheBytes(t *testing.T) {
 				}
 				before := attr()
 				reply, after, want := b.do(s.op), attr(), before.Written
-				if s.writes || level < writtenLevel {
+				if s.writes || level < WrittenLevel {
 					want = after.Change
 				}
 				if after.Written != want || s.writes && after.Written <= before.Written {

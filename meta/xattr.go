@@ -7,17 +7,18 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta/row"
 	"dfs/object"
 )
 
 // checkXattr refuses names, and for their namespace also inodes and callers, as Linux's xattr_permission does. A
 // write that is not allowed fails with EPERM, and a name that the caller must not see seems absent.
-func (v View) checkXattr(in *inode, cred *dfs.Cred, name string, mask uint32) error {
+func (v View) checkXattr(in *row.Inode, cred *dfs.Cred, name string, mask uint32) error {
 	if name == "" || len(name) > dfs.XattrNameMax {
 		return dfs.ERANGE
 	}
 	hidden := dfs.ENODATA
-	if mask&mayWrite != 0 {
+	if mask&MayWrite != 0 {
 		hidden = dfs.EPERM
 	}
 	switch space := name[:strings.IndexByte(name, '.')+1]; space {
@@ -25,7 +26,7 @@ func (v View) checkXattr(in *inode, cred *dfs.Cred, name string, mask uint32) er
 		if !in.IsFile() && !in.IsDir() {
 			return hidden
 		}
-		if in.IsDir() && in.Mode&modeSticky != 0 && mask&mayWrite != 0 && !in.owns(cred) {
+		if in.IsDir() && in.Mode&ModeSticky != 0 && mask&MayWrite != 0 && !Owns(in, cred) {
 			return dfs.EPERM
 		}
 	case dfs.XattrTrusted:
@@ -33,14 +34,14 @@ func (v View) checkXattr(in *inode, cred *dfs.Cred, name string, mask uint32) er
 			return hidden
 		}
 	case dfs.XattrSecurity:
-		if mask&mayWrite != 0 && !cred.Checked && !root(cred) {
+		if mask&MayWrite != 0 && !cred.Checked && !root(cred) {
 			return dfs.EPERM
 		}
 	default:
 		if aclFlag(name) == 0 || in.Type() == dfs.TypeLink {
 			return dfs.EOPNOTSUPP
 		}
-		if mask&mayWrite != 0 && !in.owns(cred) {
+		if mask&MayWrite != 0 && !Owns(in, cred) {
 			return dfs.EPERM
 		}
 		return nil
@@ -49,7 +50,7 @@ func (v View) checkXattr(in *inode, cred *dfs.Cred, name string, mask uint32) er
 		return dfs.EINVAL
 	}
 	if strings.HasPrefix(name, dfs.XattrUser) {
-		return v.may(in, cred, mask)
+		return v.May(in, cred, mask)
 	}
 	return nil
 }
@@ -83,7 +84,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if !old && in.XattrBytes+uint32(len(o.Name))+1 > dfs.XattrMax {
 		return Reply{}, dfs.ENOSPC // listxattr(2) could not list them all
 	}
-	in.keepFolder()
+	in.KeepFolder()
 	if isACL {
 		err = o.setACL(tx, in, list)
 	} else {
@@ -96,8 +97,8 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	return tx.attr(in), nil
 }
 
-// xattrFlag returns the flag of inodes with an attribute that has a meaning for dfs; 0 for other names.
-func xattrFlag(name string) uint32 {
+// XattrFlag returns the flag of inodes with an attribute that has a meaning for dfs; 0 for other names.
+func XattrFlag(name string) uint32 {
 	if name == dfs.XattrCapability {
 		return dfs.FlagCapability
 	}
@@ -105,8 +106,8 @@ func xattrFlag(name string) uint32 {
 }
 
 // putXattr sets an extended attribute, as part of a change of the inode.
-func (tx *tx) putXattr(in *inode, name string, value []byte) error {
-	k := xattrKey(in.Ino, name)
+func (tx *tx) putXattr(in *row.Inode, name string, value []byte) error {
+	k := row.XattrKey(in.Ino, name)
 	old := false
 	if in.XattrBytes > 0 {
 		b, err := tx.t.Get(k)
@@ -118,19 +119,19 @@ func (tx *tx) putXattr(in *inode, name string, value []byte) error {
 	if !old {
 		in.XattrBytes += uint32(len(name)) + 1
 	}
-	in.Flags |= xattrFlag(name)
-	return tx.t.Set(k, append(append(make([]byte, 0, 1+len(value)), rowVersion), value...))
+	in.Flags |= XattrFlag(name)
+	return tx.t.Set(k, append(append(make([]byte, 0, 1+len(value)), row.Version), value...))
 }
 
 // dropXattr removes such an attribute, if it is there, as part of a change of the inode.
-func (tx *tx) dropXattr(in *inode, name string) error {
-	flag := xattrFlag(name)
+func (tx *tx) dropXattr(in *row.Inode, name string) error {
+	flag := XattrFlag(name)
 	if in.Flags&flag == 0 {
 		return nil
 	}
 	in.Flags &^= flag
 	in.XattrBytes -= uint32(len(name)) + 1
-	return tx.t.Delete(xattrKey(in.Ino, name))
+	return tx.t.Delete(row.XattrKey(in.Ino, name))
 }
 
 func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
@@ -149,33 +150,33 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	case old:
 		in.XattrBytes -= uint32(len(o.Name)) + 1
 	}
-	if err := cmp.Or(tx.t.Delete(xattrKey(o.Ino, o.Name)), tx.setMark(in, o.Name, "")); err != nil {
+	if err := cmp.Or(tx.t.Delete(row.XattrKey(o.Ino, o.Name)), tx.setMark(in, o.Name, "")); err != nil {
 		return Reply{}, err
 	}
-	in.Flags &^= xattrFlag(o.Name)
-	in.keepFolder()
+	in.Flags &^= XattrFlag(o.Name)
+	in.KeepFolder()
 	tx.change(in)
 	return tx.attr(in), nil
 }
 
 // xattr reads an inode for a change of an attribute, and reports whether it has the attribute.
-func (tx *tx) xattr(ino dfs.Ino, name string) (in *inode, old bool, err error) {
+func (tx *tx) xattr(ino dfs.Ino, name string) (in *row.Inode, old bool, err error) {
 	if in, err = tx.stale(ino); err != nil {
 		return nil, false, err
 	}
-	if err := cmp.Or(tx.v.mayChange(in, access.Alters), tx.v.checkXattr(in, &tx.c.Cred, name, mayWrite)); err != nil {
+	if err := cmp.Or(tx.v.mayChange(in, access.Alters), tx.v.checkXattr(in, &tx.c.Cred, name, MayWrite)); err != nil {
 		return nil, false, err
 	}
 	if in.XattrBytes == 0 {
 		return in, false, nil
 	}
-	v, err := tx.t.Get(xattrKey(ino, name))
+	v, err := tx.t.Get(row.XattrKey(ino, name))
 	return in, v != nil, err
 }
 
 // GetXattr returns the value of an extended attribute.
 func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) {
-	v, in, err := v.behind(ino)
+	v, in, err := v.Behind(ino)
 	if err != nil {
 		return nil, err
 	}
@@ -185,41 +186,34 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 	if name == dfs.XattrCapability && ino.InSnapshot() {
 		return nil, dfs.ENODATA // see withhold
 	}
-	if err := v.checkXattr(in, &cred, name, mayRead); err != nil {
+	if err := v.checkXattr(in, &cred, name, MayRead); err != nil {
 		return nil, err
 	}
-	if value := in.mark(name); value != "" {
+	if value := in.Mark(name); value != "" {
 		return []byte(value), nil
 	}
 	if in.XattrBytes == 0 {
 		return nil, dfs.ENODATA
 	}
-	b, err := v.r.Get(xattrKey(in.Ino, name))
+	b, err := v.Rows.Get(row.XattrKey(in.Ino, name))
 	if err != nil {
 		return nil, err
 	}
 	if b == nil {
 		return nil, dfs.ENODATA
 	}
-	return decodeXattr(b)
-}
-
-func decodeXattr(b []byte) ([]byte, error) {
-	d := decodeKept("xattr", b)
-	value := append([]byte{}, d.Left...)
-	d.Left = nil
-	return value, d.Done()
+	return row.DecodeXattr(b)
 }
 
 // ListXattr lists the names of the extended attributes that cred may see.
 func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 	now := v
-	v, in, err := v.behind(ino)
+	v, in, err := v.Behind(ino)
 	if err != nil || in.XattrBytes == 0 && in.Flags&dfs.FlagObject == 0 {
 		return nil, err
 	}
 	var names []string
-	err = v.r.Scan(key1(kindXattr, uint64(in.Ino)), after(kindXattr, uint64(in.Ino)), func(k, _ []byte) (bool, error) {
+	err = v.Rows.Scan(row.Key1(row.KindXattr, uint64(in.Ino)), row.After(row.KindXattr, uint64(in.Ino)), func(k, _ []byte) (bool, error) {
 		name := string(k[9:])
 		if (root(&cred) || !strings.HasPrefix(name, dfs.XattrTrusted)) && (name != dfs.XattrCapability || !ino.InSnapshot()) {
 			names = append(names, name)
@@ -228,7 +222,7 @@ func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 	})
 	stored := len(names)
 	for _, name := range markXattrs {
-		if in.mark(name) != "" && !slices.Contains(names, name) {
+		if in.Mark(name) != "" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/text"
-	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -113,7 +113,7 @@ func (g *global) usage(ctx context.Context, path string, fromRoot bool, depth ui
 		case err != nil:
 			return nil, err
 		case errno == dfs.E2BIG:
-			return nil, cli.Usagef("%s has more than %d folders down to this depth: use a smaller --depth", path, meta.UsageLinesMax)
+			return nil, cli.Usagef("%s has more than %d folders down to this depth: use a smaller --depth", path, query.UsageLinesMax)
 		case errno == dfs.EINVAL:
 			return nil, cli.Usagef("%s: want a tree of today or of one snapshot", path)
 		case errno != dfs.OK:

@@ -19,10 +19,10 @@ import (
 	"dfs/auth"
 	"dfs/internal/cli"
 	"dfs/internal/input"
-	"dfs/meta"
 	"dfs/meta/backup"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
+	"dfs/meta/row"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -398,7 +398,7 @@ describes the rows.`,
 				return err
 			}
 			tail, err := masterdir.ReadBackup(in, func(h backup.Head) error { return encode(h) }, func(k, v []byte) error {
-				row, err := meta.Dump(k, v)
+				row, err := row.Dump(k, v)
 				if err != nil {
 					return err
 				}

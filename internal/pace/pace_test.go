@@ -2,12 +2,13 @@ package pace
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 func TestWorkOfAnySizeKeepsToAChangingRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var l Limiter
 		for _, x := range []struct{ piece, rate int }{{512, 1 << 20}, {8 << 20, 1 << 20}, {64 << 10, 16 << 20}} {
 			began := time.Now()

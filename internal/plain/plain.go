@@ -2,12 +2,13 @@
 package plain
 
 import (
+	"cmp"
 	"reflect"
 	"strings"
 	"unicode/utf8"
 )
 
-// Of converts a value into what JSON can show, with the names of the code. It omits zero fields. A text that is
+// Of converts a value into what JSON can show, with the names of the code or of the tag "plain". It omits zero fields. A text that is
 // not UTF-8 has its bytes beside it.
 func Of(v reflect.Value) any {
 	switch v.Kind() {
@@ -19,7 +20,8 @@ func Of(v reflect.Value) any {
 	case reflect.Struct:
 		out := map[string]any{}
 		for i := range v.NumField() {
-			f, name := v.Field(i), strings.ToLower(v.Type().Field(i).Name)
+			field := v.Type().Field(i)
+			f, name := v.Field(i), cmp.Or(field.Tag.Get("plain"), strings.ToLower(field.Name))
 			if f.IsZero() {
 				continue
 			}

@@ -12,6 +12,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
+	"dfs/meta/query"
 )
 
 // No hard link crosses a border: link(2) fails with EXDEV, and a folder gets no border while one of its files has a name
@@ -32,7 +33,7 @@ type question struct {
 // search is one walk.
 type search struct {
 	done   chan struct{}
-	linked meta.Linked
+	linked query.Linked
 	err    error
 }
 
@@ -43,9 +44,9 @@ type searches struct {
 }
 
 // search begins or joins a walk, and waits a moment. It returns nil if the walk is not over.
-func (k *Keeper) search(ctx context.Context, q question) (*meta.Linked, error) {
+func (k *Keeper) search(ctx context.Context, q question) (*query.Linked, error) {
 	if _, clean := k.links.clean.Load(q); clean {
-		return &meta.Linked{}, nil
+		return &query.Linked{}, nil
 	}
 	found, runs := k.links.running.LoadOrStore(q, &search{done: make(chan struct{})})
 	s := found.(*search)
@@ -70,14 +71,14 @@ func (k *Keeper) search(ctx context.Context, q question) (*meta.Linked, error) {
 	}
 }
 
-func (k *Keeper) walk(q question) (linked meta.Linked, err error) {
+func (k *Keeper) walk(q question) (linked query.Linked, err error) {
 	err = k.group.ReadLong(k.ctx, func(v meta.View) error {
 		_, numbered, err := v.Area(q.folder)
 		if err == nil {
-			linked, err = v.LinkedIn(q.folder, k.ctx.Err)
+			linked, err = query.LinkedIn(v, q.folder, k.ctx.Err)
 		}
 		if err == nil && linked.Files == 0 && numbered && q.strays {
-			linked, err = v.StraysOf(q.folder, k.ctx.Err)
+			linked, err = query.StraysOf(v, q.folder, k.ctx.Err)
 		}
 		if err == nil && linked.Files == 0 && numbered {
 			k.links.clean.Store(q, true)
@@ -87,7 +88,7 @@ func (k *Keeper) walk(q question) (linked meta.Linked, err error) {
 	return linked, err
 }
 
-func (k *Keeper) await(ctx context.Context, q question) (linked *meta.Linked, err error) {
+func (k *Keeper) await(ctx context.Context, q question) (linked *query.Linked, err error) {
 	for linked == nil && err == nil {
 		linked, err = k.search(ctx, q)
 	}
@@ -95,7 +96,7 @@ func (k *Keeper) await(ctx context.Context, q question) (linked *meta.Linked, er
 }
 
 // Linked finds the files in a folder that have names outside, or that another area has.
-func (k *Keeper) Linked(ctx context.Context, folder dfs.Ino) (*meta.Linked, error) {
+func (k *Keeper) Linked(ctx context.Context, folder dfs.Ino) (*query.Linked, error) {
 	return k.await(ctx, question{folder: folder})
 }
 
@@ -114,7 +115,7 @@ func (k *Keeper) RefuseLinked(ctx context.Context, folder dfs.Ino) error {
 func (k *Keeper) RefuseStrays(ctx context.Context, area dfs.Ino) error {
 	var may bool
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
-		may, err = v.MayHaveCrossings()
+		may, err = query.MayHaveCrossings(v)
 		return err
 	})
 	if err != nil || !may {
@@ -124,7 +125,7 @@ func (k *Keeper) RefuseStrays(ctx context.Context, area dfs.Ino) error {
 }
 
 // refusal returns nil if there is no such file.
-func refusal(linked *meta.Linked) error {
+func refusal(linked *query.Linked) error {
 	if linked.Files == 0 {
 		return nil
 	}

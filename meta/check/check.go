@@ -17,6 +17,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -55,7 +56,7 @@ type checking struct {
 	firstLost dfs.ChunkID
 	copies    VerifyCopies
 	salvager  OpenSalvager
-	withheld  func() meta.WriterTest
+	withheld  func() query.WriterTest
 
 	mu     sync.Mutex
 	silent map[dfs.NodeID]error // servers that do not answer
@@ -76,7 +77,7 @@ type VerifyCopies func(ctx context.Context, repair bool, report func(server, tex
 // Checker runs one check at a time.
 type Checker struct {
 	Copies   VerifyCopies
-	Withheld func() meta.WriterTest // see lease.Table
+	Withheld func() query.WriterTest // see lease.Table
 
 	running sync.Mutex // held while a check runs
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"dfs"
-	"dfs/meta"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/proto/metapb"
 )
 
@@ -18,7 +18,7 @@ const searchRows = 4 << 20
 // FilesOf finds the files that have bytes in chunks, also in snapshots. It finds a path of each of them, and of more inodes.
 // A follower reads all extents and names for that.
 func FilesOf(ctx context.Context, g *group.Group, chunks map[dfs.ChunkID]bool, inodes map[dfs.Ino]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error) {
-	uses, err := search(ctx, g, meta.SearchBodies, chunks)
+	uses, err := search(ctx, g, query.SearchBodies, chunks)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -28,7 +28,7 @@ func FilesOf(ctx context.Context, g *group.Group, chunks map[dfs.ChunkID]bool, i
 			shed[h.Ino] = true
 		}
 	}
-	files, err := search(ctx, g, meta.SearchFiles, shed)
+	files, err := search(ctx, g, query.SearchFiles, shed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -44,7 +44,7 @@ func FilesOf(ctx context.Context, g *group.Group, chunks map[dfs.ChunkID]bool, i
 		slices.Sort(list)
 		owners[id] = slices.Compact(list)
 	}
-	names, err := search(ctx, g, meta.SearchPaths, inodes)
+	names, err := search(ctx, g, query.SearchPaths, inodes)
 	for _, h := range names {
 		paths[dfs.Ino(h.Wanted)] = string(h.Path)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 	"dfs/proto/chunkpb"
@@ -179,7 +180,7 @@ func (c *checking) strays(ctx context.Context, m *dfs.ClusterMap) error {
 				if due, err = v.Deletable(server.ID, ids); err != nil {
 					return err
 				}
-				strange, err = v.Strange(ids)
+				strange, err = query.Strange(v, ids)
 				return err
 			})
 			c.sum.Due += uint64(len(due))

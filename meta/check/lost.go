@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/errand"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 	"dfs/meta/store"
 	"dfs/proto/adminpb"
@@ -106,7 +107,7 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 
 // sendLosses reports the files that cannot be read.
 func (c *checking) sendLosses(ctx context.Context) error {
-	var withheld meta.WriterTest
+	var withheld query.WriterTest
 	if c.req.Path == "" && c.req.Ino == 0 {
 		withheld = c.withheld()
 	}
@@ -116,7 +117,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	c.salvage(ctx)
 	var files map[dfs.ChunkID][]string
 	err := errand.Read(ctx, c.g.Node(), func(rows meta.Reader, _ store.Position) (err error) {
-		files, err = meta.NewView(rows).FilesWith(func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) }, withheld)
+		files, err = query.FilesWith(meta.NewView(rows), func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) }, withheld)
 		return err
 	})
 	for _, id := range slices.Sorted(maps.Keys(files)) {

@@ -10,6 +10,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/meta/store"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -27,7 +28,7 @@ func (r Rows) CheckRows(ctx context.Context, req *metapb.CheckRowsRequest) (*met
 }
 
 func (r Rows) check(ctx context.Context, place []byte) (*metapb.CheckRowsReply, error) {
-	k, err := meta.CheckingAt(place)
+	k, err := query.CheckingAt(place)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +54,7 @@ func (r Rows) SearchRows(ctx context.Context, req *metapb.SearchRowsRequest) (*m
 func (r Rows) search(ctx context.Context, req *metapb.SearchRowsRequest) (*metapb.SearchRowsReply, error) {
 	out := &metapb.SearchRowsReply{}
 	return out, errand.Read(ctx, r.Group.Node(), func(rows meta.Reader, _ store.Position) error {
-		hits, next, err := meta.NewView(rows).Search(req.Place, req.Wanted, searchRows)
+		hits, next, err := query.Search(meta.NewView(rows), req.Place, req.Wanted, searchRows)
 		for _, h := range hits {
 			out.Hits = append(out.Hits, &metapb.SearchRowsReply_Hit{Wanted: h.Wanted, Ino: uint64(h.Ino), Shed: h.Shed, Path: []byte(h.Path)})
 		}
@@ -65,7 +66,7 @@ func (r Rows) search(ctx context.Context, req *metapb.SearchRowsRequest) (*metap
 // rows has the rows checked, part by part, from the place of the request on.
 func (c *checking) rows(ctx context.Context) error {
 	for place := c.req.Place; ; {
-		k, err := meta.CheckingAt(place)
+		k, err := query.CheckingAt(place)
 		if err != nil {
 			return status.Errorf(codes.InvalidArgument, "no check has ended at this place: %v", err)
 		}

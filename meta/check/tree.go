@@ -15,6 +15,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/meta/store"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -98,7 +99,7 @@ func (r Trees) read(ctx context.Context, top dfs.Ino) (*metapb.TreeRowsReply, er
 	out, chunks := &metapb.TreeRowsReply{}, map[dfs.ChunkID]bool{}
 	err := errand.Read(ctx, r.Group.Node(), func(rows meta.Reader, _ store.Position) error {
 		v := meta.NewView(rows)
-		return v.Tree(top, func(ino dfs.Ino, dir bool) error {
+		return query.Tree(v, top, func(ino dfs.Ino, dir bool) error {
 			if out.Files++; dir {
 				return nil
 			}

@@ -14,6 +14,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -33,7 +34,7 @@ func (c *trashCount) get(v meta.View) (map[dfs.Ino]uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if began := time.Now(); !began.Before(c.until) {
-		bytes, err := v.TrashBytes()
+		bytes, err := query.TrashBytes(v)
 		if err != nil {
 			return nil, err
 		}
@@ -49,13 +50,13 @@ func (c *trashCount) forget() {
 	c.until = time.Time{}
 }
 
-func (k *Keeper) historyUses(v meta.View) ([]*meta.HistoryUse, error) {
+func (k *Keeper) historyUses(v meta.View) ([]*query.HistoryUse, error) {
 	trash, trashErr := k.room.trash.get(v)
 	all, err := oldBytes(v, k.cfg.Chunks)
 	if err = cmp.Or(trashErr, err); err != nil {
 		return nil, err
 	}
-	return v.HistoryUses(all, trash)
+	return query.HistoryUses(v, all, trash)
 }
 
 // History lists the areas that hold history or have a limit.
@@ -68,7 +69,7 @@ func (k *Keeper) History(ctx context.Context, req *adminpb.HistoryRequest) (*adm
 		for i := range folders {
 			folders[i] = max(uses[i].Area, dfs.RootIno)
 		}
-		paths, pathsErr := v.FolderPaths(folders)
+		paths, pathsErr := query.FolderPaths(v, folders)
 		counted, countedErr := v.HistoryCounted()
 		out.More, out.Shared = uint64(len(uses)-n), !counted
 		for i, u := range uses[:n] {
@@ -165,9 +166,9 @@ func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Durati
 	k.term.FlushBriefly(ctx) // a mount may just have removed files
 	out, calendar := &adminpb.FreeSpaceReply{}, k.group.Guard().Calendar()
 	old := func(t dfs.Time) bool { return keep <= 0 || calendar.Age(t.Time()) > keep }
-	var cuts []meta.Cut
+	var cuts []query.Cut
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
-		if cuts, out.Kept, err = v.ScheduledIn(area); err != nil {
+		if cuts, out.Kept, err = query.ScheduledIn(v, area); err != nil {
 			return err
 		}
 		out.Trashed, err = k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
@@ -176,7 +177,7 @@ func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Durati
 		}, dryRun)
 		return err
 	})
-	cuts = slices.DeleteFunc(cuts, func(c meta.Cut) bool { return !old(c.Snapshot.Time) })
+	cuts = slices.DeleteFunc(cuts, func(c query.Cut) bool { return !old(c.Snapshot.Time) })
 	if out.Snapshots = uint64(len(cuts)); err != nil || dryRun {
 		return out, err
 	}

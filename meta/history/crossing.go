@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // A folder gets no schedule while a hard link crosses its border, but older versions allowed that. Scheduled snapshots
@@ -77,19 +78,19 @@ func (k *Keeper) markCrossed(level []byte) (done bool, err error) {
 // findCrossed returns the areas whose schedules keep a file out of the snapshots that have its name; nil if it needed no walk.
 func findCrossed(v meta.View, stop func() error) (map[dfs.Ino]bool, error) {
 	schedules, schedulesErr := v.Schedules(0, 1)
-	may, err := v.MayHaveCrossings()
+	may, err := query.MayHaveCrossings(v)
 	if err = cmp.Or(err, schedulesErr); err != nil || !may || len(schedules) == 0 {
 		return nil, err
 	}
 	crossed, seen := map[dfs.Ino]bool{}, map[[2]dfs.Ino]bool{}
-	return crossed, v.EachCrossing(stop, func(ofName, ofFile dfs.Ino) error {
+	return crossed, query.EachCrossing(v, stop, func(ofName, ofFile dfs.Ino) error {
 		sides := [2]dfs.Ino{ofName, ofFile}
 		if seen[sides] {
 			return nil
 		}
 		seen[sides] = true
-		aboveName, nameErr := v.SchedulesBetween(ofName, ofFile)
-		aboveFile, err := v.SchedulesBetween(ofFile, ofName)
+		aboveName, nameErr := query.SchedulesBetween(v, ofName, ofFile)
+		aboveFile, err := query.SchedulesBetween(v, ofFile, ofName)
 		if len(aboveName) == 0 || aboveName[0].Every > 0 { // else the admin wants no snapshots of that name
 			for _, s := range append(aboveName, aboveFile...) {
 				crossed[s.Area] = true
@@ -134,7 +135,7 @@ func changedSchedules(v meta.View, after dfs.Ino, limit int) ([]meta.AreaSchedul
 	list, changedErr := v.Changed(after, limit)
 	crossed, err := crossedSchedules(v)
 	for _, s := range crossed {
-		above, failure := v.SchedulesBetween(s.Area, 0)
+		above, failure := query.SchedulesBetween(v, s.Area, 0)
 		list = append(list, slices.DeleteFunc(above, func(a meta.AreaSchedule) bool { return a.Area == s.Area || a.Area <= after })...)
 		err = cmp.Or(err, failure)
 	}

@@ -9,6 +9,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -43,7 +44,7 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
 			return duty.OrErrno(err, dfs.ENOENT)
 		}
-		return meta.Compare(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference, same bool) error {
+		return query.Compare(from, to, query.Difference{Old: old, New: now}, func(d query.Difference, same bool) error {
 			if d.LeftOut && !req.Plan {
 				unknown.Add(d.Path)
 			}
@@ -91,7 +92,7 @@ func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *
 	return v, &attr, nil
 }
 
-func differenceToProto(d meta.Difference) *adminpb.Difference {
+func differenceToProto(d query.Difference) *adminpb.Difference {
 	switch {
 	case d.Old == nil:
 		return &adminpb.Difference{Kind: "added", Path: []byte(d.Path), Mode: d.New.Mode}

@@ -14,6 +14,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -180,7 +181,7 @@ func (k *Keeper) FolderSchedules(ctx context.Context, req *adminpb.FolderSchedul
 		for _, s := range list {
 			folders = append(folders, s.Area)
 		}
-		paths, pathsErr := v.FolderPaths(folders)
+		paths, pathsErr := query.FolderPaths(v, folders)
 		for _, s := range list {
 			if s.Own && paths[s.Area] != "" {
 				out.Schedules = append(out.Schedules, scheduleToProto(&s, paths[s.Area]))

@@ -14,6 +14,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
 	"dfs/meta/purge"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -99,7 +100,7 @@ func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots [
 			if _, err = duty.Verdict(absent); absent != nil || top.IsDir() && !below {
 				continue
 			}
-			err = meta.Diff(v.At(s.Number), v, meta.Difference{Path: s.Name + ":" + path, Old: &top}, func(d meta.Difference) error {
+			err = query.Diff(v.At(s.Number), v, query.Difference{Path: s.Name + ":" + path, Old: &top}, func(d query.Difference) error {
 				if !d.Old.IsDir() {
 					left.Add(d.Path)
 				}

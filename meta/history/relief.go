@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/internal/text"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 	"dfs/meta/retention"
 	"dfs/proto/adminpb"
@@ -72,7 +73,7 @@ func (r *relief) run() {
 }
 
 // shortening returns the rules of a plan.
-func (r *relief) shortening() meta.Shortening {
+func (r *relief) shortening() query.Shortening {
 	calendar := r.k.group.Guard().Calendar()
 	now := calendar.Now
 	for area := range r.taken {
@@ -82,7 +83,7 @@ func (r *relief) shortening() meta.Shortening {
 	}
 	r.takenAt = now
 	floor := calendar.Before(time.Duration(r.k.group.Map().Setting("snapshot-floor", 0)))
-	return meta.Shortening{Now: now, Floor: now.Sub(floor), Taken: r.taken}
+	return query.Shortening{Now: now, Floor: now.Sub(floor), Taken: r.taken}
 }
 
 // noteComing returns the bytes that the servers will free without a plan. The disks show them some time after the index.
@@ -118,7 +119,7 @@ func (r *relief) endShortage() error {
 		return nil
 	}
 	base := spaceGoal{freeSpace: freeSpaceOf(k.cfg.Gossip(), k.group.Map()), m: k.group.Map(), stored: k.cfg.Chunks.StoredBytes(), live: k.cfg.Chunks.State().Usage.Live}
-	goal := func(writers bool) meta.Goal {
+	goal := func(writers bool) query.Goal {
 		if masters {
 			return new(bytesGoal(k.cfg.Lacking()))
 		}
@@ -133,8 +134,8 @@ func (r *relief) endShortage() error {
 		return r.hurryFor(nil)
 	}
 	began := time.Now()
-	var cuts []meta.Cut
-	var reached meta.Goal
+	var cuts []query.Cut
+	var reached query.Goal
 	err := k.node.Frozen(func(v meta.View) (err error) {
 		cuts, reached, err = r.planRelief(v, masters, writers, refused, goal)
 		return err
@@ -157,14 +158,14 @@ func (r *relief) endShortage() error {
 }
 
 // planRelief returns the cuts that reach a goal, and that goal. It is nil when history cannot help now.
-func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal func(writers bool) meta.Goal) ([]meta.Cut, meta.Goal, error) {
+func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal func(writers bool) query.Goal) ([]query.Cut, query.Goal, error) {
 	k := r.k
 	h, err := r.holdings(v, masters)
 	if err != nil {
 		return nil, nil, err
 	}
 	s := r.shortening()
-	plan := func(writers bool) ([]meta.Cut, meta.Goal) {
+	plan := func(writers bool) ([]query.Cut, query.Goal) {
 		g := goal(writers)
 		cuts, planErr := h.Plan(s, g)
 		if err = cmp.Or(err, planErr); err != nil || !g.Reached(false) {
@@ -195,16 +196,16 @@ func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal fu
 }
 
 // holdings samples what history keeps on the chunk servers, or on the masters.
-func (r *relief) holdings(v meta.View, masters bool) (*meta.Holdings, error) {
+func (r *relief) holdings(v meta.View, masters bool) (*query.Holdings, error) {
 	if masters {
 		store, _ := r.k.node.Usage()
-		return v.RowHoldings(uint64(store) / 2)
+		return query.RowHoldings(v, uint64(store)/2)
 	}
 	all, err := oldBytes(v, r.k.cfg.Chunks)
 	if err != nil {
 		return nil, err
 	}
-	return v.Holdings(all)
+	return query.HoldingsOf(v, all)
 }
 
 // oldBytes returns the bytes of all old extents, by the index of chunks.
@@ -215,7 +216,7 @@ func oldBytes(v meta.View, kp *repair.Keeper) (uint64, error) {
 }
 
 // hurryFor carries out the cuts of a shortage, and has the servers free the bytes soon.
-func (r *relief) hurryFor(cuts []meta.Cut) error {
+func (r *relief) hurryFor(cuts []query.Cut) error {
 	k := r.k
 	if len(cuts) > 0 {
 		if !k.room.yieldedWithin(yieldShown) {
@@ -233,7 +234,7 @@ func (r *relief) hurryFor(cuts []meta.Cut) error {
 }
 
 // expire is carryOut for cuts that no admin has ordered.
-func (k *Keeper) expire(cuts []meta.Cut) error {
+func (k *Keeper) expire(cuts []query.Cut) error {
 	if !k.group.Guard().Allows() {
 		return errGuarded
 	}
@@ -241,7 +242,7 @@ func (k *Keeper) expire(cuts []meta.Cut) error {
 }
 
 // carryOut takes snapshots and trash as a plan says. It leaves a snapshot that an admin has held since.
-func (k *Keeper) carryOut(ctx context.Context, cuts []meta.Cut) error {
+func (k *Keeper) carryOut(ctx context.Context, cuts []query.Cut) error {
 	defer k.sweep.Wake()
 	if len(cuts) > 0 {
 		var bytes uint64
@@ -250,7 +251,7 @@ func (k *Keeper) carryOut(ctx context.Context, cuts []meta.Cut) error {
 		}
 		k.term.Logger().Info("history goes early", "first of area", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
 	}
-	upTo := map[dfs.Ino]meta.TrashPlace{}
+	upTo := map[dfs.Ino]query.TrashPlace{}
 	for _, c := range cuts {
 		if c.Snapshot == nil {
 			upTo[c.Area] = c.Trash
@@ -298,7 +299,7 @@ func (k *Keeper) unlessHeld(ctx context.Context, number uint64, op meta.Op) erro
 // keepLimits shortens the history of the areas that are above their limits.
 func (r *relief) keepLimits() error {
 	k := r.k
-	var cuts []meta.Cut
+	var cuts []query.Cut
 	var reason *adminpb.HealthReason
 	err := k.node.Frozen(func(v meta.View) error {
 		over, err := k.overLimit(v)
@@ -308,7 +309,7 @@ func (r *relief) keepLimits() error {
 		h, err := r.holdings(v, false)
 		s := r.shortening()
 		for i := 0; err == nil && i < len(over); i++ {
-			var some []meta.Cut
+			var some []query.Cut
 			excess := bytesGoal(over[i].Total - over[i].Limit)
 			s.Within = over[i].Area
 			if some, err = h.Plan(s, &excess); excess > 0 && reason == nil {
@@ -326,22 +327,22 @@ func (r *relief) keepLimits() error {
 }
 
 // overLimit lists the areas that are above their limits.
-func (k *Keeper) overLimit(v meta.View) ([]*meta.HistoryUse, error) {
+func (k *Keeper) overLimit(v meta.View) ([]*query.HistoryUse, error) {
 	limits, err := v.HistoryLimits()
 	if err != nil || len(limits) == 0 {
 		return nil, err
 	}
 	uses, err := k.historyUses(v)
-	return slices.DeleteFunc(uses, func(u *meta.HistoryUse) bool { return u.Limit == 0 || u.Total <= u.Limit }), err
+	return slices.DeleteFunc(uses, func(u *query.HistoryUse) bool { return u.Limit == 0 || u.Total <= u.Limit }), err
 }
 
 // floorReason says that only the floor is left; nil if no cuts below the floor would help.
-func floorReason(v meta.View, below []meta.Cut) *adminpb.HealthReason {
+func floorReason(v meta.View, below []query.Cut) *adminpb.HealthReason {
 	if len(below) == 0 {
 		return nil
 	}
 	area := below[0].Area
-	if slices.ContainsFunc(below, func(c meta.Cut) bool { return c.Area != area }) {
+	if slices.ContainsFunc(below, func(c query.Cut) bool { return c.Area != area }) {
 		area = 0
 	}
 	of, command := freeCommand(v, area)
@@ -352,7 +353,7 @@ func floorReason(v meta.View, below []meta.Cut) *adminpb.HealthReason {
 }
 
 // limitReason says that an area stays above its limit by some bytes.
-func limitReason(v meta.View, u *meta.HistoryUse, excess uint64) *adminpb.HealthReason {
+func limitReason(v meta.View, u *query.HistoryUse, excess uint64) *adminpb.HealthReason {
 	of, command := freeCommand(v, u.Area)
 	return &adminpb.HealthReason{
 		Message: fmt.Sprintf("the history of %s stays %s above its limit of %s: the minimum retention, or held, named or older snapshots keep it", of, text.Bytes(excess), text.Bytes(u.Limit)),

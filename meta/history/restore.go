@@ -14,6 +14,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/lease"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -88,7 +89,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 		}
 	}
 	if err == nil {
-		err = k.group.ReadLong(ctx, func(v meta.View) error { return v.CheckRestore(req.From, r.place, began, ctx.Err) })
+		err = k.group.ReadLong(ctx, func(v meta.View) error { return query.CheckRestore(v, req.From, r.place, began, ctx.Err) })
 	}
 	for area := range r.packed {
 		err = cmp.Or(err, k.group.Failure(k.cfg.Areas.Unpack(area)))
@@ -195,11 +196,11 @@ func (r *recovery) compare(v meta.View, p *namePair) (err error) {
 		p.old, p.same = dfs.Attr{}, true
 		return err
 	}
-	if p.same, err = meta.Unchanged(then, v, &p.old, &p.now); err != nil || p.same || p.old.IsDir() {
+	if p.same, err = query.Unchanged(then, v, &p.old, &p.now); err != nil || p.same || p.old.IsDir() {
 		return err
 	}
 	if p.old.Nlink > 1 && r.links[p.old.Ino] == 0 {
-		if there, err := v.StillThere(then, p.old.Ino); err != nil {
+		if there, err := query.StillThere(v, then, p.old.Ino); err != nil {
 			return err
 		} else if there {
 			r.links[p.old.Ino] = p.old.Ino
@@ -251,7 +252,7 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 			page = append(page, namePair{name: e.Name, old: e.Attr})
 		} else if _, err := old.Lookup(unchecked, dir.old.Ino, e.Name); err != nil {
 			leftOut, leftErr := old.LeavesOut(&e.Attr)
-			had, hadErr := old.HadName(dir.old.Ino, e.Name) // then it is purged, or left out
+			had, hadErr := query.HadName(old, dir.old.Ino, e.Name) // then it is purged, or left out
 			if _, failure := duty.Verdict(err); cmp.Or(failure, leftErr, hadErr) != nil {
 				return nil, 0, false, cmp.Or(failure, leftErr, hadErr)
 			}
@@ -315,7 +316,7 @@ func (r *recovery) narrowing(dir *namePair) (op *meta.SetAttr, widens bool, err 
 	alike := old.UID == now.UID && old.GID == now.GID
 	if alike && (old.Flags|now.Flags)&dfs.FlagAccessACL != 0 {
 		err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
-			alike, err = meta.Unchanged(v.At(r.snapshot.Number), v, old, now)
+			alike, err = query.Unchanged(v.At(r.snapshot.Number), v, old, now)
 			return err
 		})
 	}

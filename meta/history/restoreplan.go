@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -26,7 +27,7 @@ func PlaceOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 
 // restorePlan is a plan with those who would get files that they could not reach in the snapshot.
 type restorePlan struct {
-	meta.Plan
+	query.Plan
 	readers []string
 }
 
@@ -103,7 +104,7 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 	err = k.group.ReadLong(ctx, func(v meta.View) error {
 		place, err := PlaceOf(v, target)
 		if err == nil {
-			plan.Plan, err = v.PlanRestore(snapshot, place)
+			plan.Plan, err = query.PlanRestore(v, snapshot, place)
 		}
 		if err != nil {
 			return err

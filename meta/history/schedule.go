@@ -10,6 +10,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/guard"
+	"dfs/meta/query"
 )
 
 // Times of the schedule.
@@ -138,7 +139,7 @@ func (k *Keeper) thin(s schedule) error {
 	}
 	list, err := k.scheduled()
 	if number := s.expired(mounted.hold(list, meta.SnapshotsMax), k.group.Guard().Calendar()); err == nil && number != 0 {
-		err = k.carryOut(k.ctx, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
+		err = k.carryOut(k.ctx, []query.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
 	}
 	return err
 }

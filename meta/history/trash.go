@@ -13,6 +13,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -103,7 +104,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(),
 			})
-		} else if taken, _ := v.HadName(folder, e.Name); err == nil && !taken && e.Shown == e.Name {
+		} else if taken, _ := query.HadName(v, folder, e.Name); err == nil && !taken && e.Shown == e.Name {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/internal/throttle"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // An abandoned session may have acknowledged fsyncs that only chunk servers know of, and those do not answer. A reader would see
@@ -124,7 +125,7 @@ func (le *leaseEntry) refusal() error {
 }
 
 // Withheld returns a test for the files whose last fsyncs cannot be read; nil if there are none.
-func (t *Table) Withheld() meta.WriterTest {
+func (t *Table) Withheld() query.WriterTest {
 	if len(t.Abandoned(nil)) == 0 {
 		return nil
 	}

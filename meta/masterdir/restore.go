@@ -21,6 +21,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/backup"
 	"dfs/meta/certs"
+	"dfs/meta/query"
 	"dfs/meta/replica"
 	"dfs/meta/store"
 )
@@ -32,7 +33,7 @@ const restoreBatchBytes = 4 << 20
 type Checked struct {
 	backup.Head
 	backup.Tail
-	Problems []meta.Problem // rows that contradict each other
+	Problems []query.Problem // rows that contradict each other
 	// NewAuthority says that all certificates end: each program needs a token once.
 	NewAuthority bool
 	Reopened     Reopened
@@ -55,7 +56,7 @@ func VerifyBackup(in io.Reader, scratch string) (c Checked, err error) {
 	if c.Head, c.Tail, err = restoreRows(in, rows); err != nil {
 		return c, err
 	}
-	err = rows.View(func(r meta.Reader) error { c.Problems = meta.Check(r); return nil })
+	err = rows.View(func(r meta.Reader) error { c.Problems = query.Check(r); return nil })
 	return c, err
 }
 
@@ -269,7 +270,7 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 		return err
 	}
 	err = rows.View(func(r meta.Reader) error {
-		c.Problems = meta.Check(r)
+		c.Problems = query.Check(r)
 		c.Reopened, _ = reopenedBy(meta.NewView(r)) // an unreadable row is among the problems, and must not stop a restore
 		return nil
 	})

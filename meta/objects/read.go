@@ -9,6 +9,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -69,7 +70,7 @@ func (s *Service) HoldObject(ctx context.Context, req *metapb.HoldObjectRequest)
 		if err != nil || attr.Written != req.Written {
 			return duty.OrErrno(err, dfs.ESTALE)
 		}
-		list, more, err := v.JoinedExtents(ino, req.Off, int(min(req.Len/dfs.PageBytes+2, heldExtents)))
+		list, more, err := query.JoinedExtents(v, ino, req.Off, int(min(req.Len/dfs.PageBytes+2, heldExtents)))
 		out.Attr, out.Extents, out.More = rpc.AttrToProto(&attr), rpc.ExtentsToProto(list), more
 		return err
 	}))

@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/meta/store"
 	"dfs/proto/metapb"
 )
@@ -24,7 +25,7 @@ const ShortCount = 1024
 var errLong = errors.New("the count is long")
 
 // countRows counts those of some quotas that are new.
-func (k *Keeper) countRows(ids []meta.QuotaID) (meta.Count, error) {
+func (k *Keeper) countRows(ids []meta.QuotaID) (query.Count, error) {
 	req := &metapb.CountRowsRequest{}
 	for _, id := range ids {
 		if req.Quotas = append(req.Quotas, nameOf(id)); id.Kind == meta.FolderQuota && k.areas.WasEmpty(dfs.Ino(id.Number)) {
@@ -41,17 +42,17 @@ func (k *Keeper) countRows(ids []meta.QuotaID) (meta.Count, error) {
 	if !errors.Is(err, errLong) {
 		return count, err
 	}
-	return errand.Resume(k.ctx, k.group, func(ctx context.Context, follower metapb.ErrandClient, index uint64, joins bool) (meta.Count, error) {
+	return errand.Resume(k.ctx, k.group, func(ctx context.Context, follower metapb.ErrandClient, index uint64, joins bool) (query.Count, error) {
 		req.Index, req.Joins = index, joins
 		r, err := follower.CountRows(ctx, req)
 		return countFromProto(r), err
-	}, func(joins bool) (meta.Count, error) { return here.await(k.ctx, req, joins) })
+	}, func(joins bool) (query.Count, error) { return here.await(k.ctx, req, joins) })
 }
 
 // Counter counts in this master's rows, for the leader.
 type Counter struct {
 	Group *group.Group
-	Scan  *errand.Scan[meta.Count]
+	Scan  *errand.Scan[query.Count]
 }
 
 // CountRows counts the use of new quotas.
@@ -68,7 +69,7 @@ func (c Counter) CountRows(ctx context.Context, req *metapb.CountRowsRequest) (*
 }
 
 // await returns the result of a long count. One that an earlier leader has begun will do, unless a quota has begun since.
-func (c Counter) await(ctx context.Context, req *metapb.CountRowsRequest, joins bool) (meta.Count, error) {
+func (c Counter) await(ctx context.Context, req *metapb.CountRowsRequest, joins bool) (query.Count, error) {
 	var quotas []string
 	err := c.Group.Node().Frozen(func(v meta.View) error {
 		for _, id := range idsOf(req.Quotas) {
@@ -81,19 +82,19 @@ func (c Counter) await(ctx context.Context, req *metapb.CountRowsRequest, joins 
 		return nil
 	})
 	if err != nil {
-		return meta.Count{}, err
+		return query.Count{}, err
 	}
 	slices.Sort(quotas)
-	return c.Scan.Await(ctx, strings.Join(slices.Compact(quotas), ","), joins, func(ctx context.Context) (meta.Count, error) {
+	return c.Scan.Await(ctx, strings.Join(slices.Compact(quotas), ","), joins, func(ctx context.Context) (query.Count, error) {
 		c.Group.Logger().Debug("a long count begins", "quotas", len(quotas))
 		return c.count(ctx, req, ctx.Err)
 	})
 }
 
-func (c Counter) count(ctx context.Context, req *metapb.CountRowsRequest, stop func() error) (count meta.Count, err error) {
+func (c Counter) count(ctx context.Context, req *metapb.CountRowsRequest, stop func() error) (count query.Count, err error) {
 	err = errand.Read(ctx, c.Group.Node(), func(rows meta.Reader, _ store.Position) (err error) {
 		whole := func(area dfs.Ino) bool { return slices.Contains(req.Whole, uint64(area)) }
-		count, err = meta.NewView(rows).Count(idsOf(req.Quotas), whole, stop)
+		count, err = query.CountUse(meta.NewView(rows), idsOf(req.Quotas), whole, stop)
 		return err
 	})
 	return count, err
@@ -114,7 +115,7 @@ func idsOf(names []*metapb.QuotaName) (ids []meta.QuotaID) {
 	return ids
 }
 
-func countToProto(c meta.Count) *metapb.CountRowsReply {
+func countToProto(c query.Count) *metapb.CountRowsReply {
 	r := &metapb.CountRowsReply{}
 	for _, op := range c.Ops {
 		r.Uses = append(r.Uses, &metapb.CountRowsReply_Use{
@@ -130,13 +131,13 @@ func countToProto(c meta.Count) *metapb.CountRowsReply {
 	return r
 }
 
-func countFromProto(r *metapb.CountRowsReply) meta.Count {
-	c := meta.Count{Linked: map[meta.QuotaID]meta.Linked{}, Inner: idsOf(r.GetInner())}
+func countFromProto(r *metapb.CountRowsReply) query.Count {
+	c := query.Count{Linked: map[meta.QuotaID]query.Linked{}, Inner: idsOf(r.GetInner())}
 	for _, u := range r.GetUses() {
 		c.Ops = append(c.Ops, &meta.CountQuota{ID: idOf(u.Quota), Since: dfs.Time{Sec: u.SinceSec, Nsec: u.SinceNsec}, Before: dfs.Use{Bytes: u.Bytes, Files: u.Files}})
 	}
 	for _, l := range r.GetLinked() {
-		linked := meta.Linked{Files: l.Files, Uncounted: l.Uncounted}
+		linked := query.Linked{Files: l.Files, Uncounted: l.Uncounted}
 		for _, path := range l.Paths {
 			linked.Paths = append(linked.Paths, string(path))
 		}

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // This file makes new limits hold: it counts new quotas, and recalls the grants that a limit concerns.
@@ -31,7 +32,7 @@ func (k *Keeper) countQuotas() {
 			looked = time.Now()
 			var ids []meta.QuotaID
 			k.term.Log("cannot list the quotas", k.node.Frozen(func(v meta.View) (err error) {
-				ids, err = v.Uncounted()
+				ids, err = query.Uncounted(v)
 				return err
 			}))
 			k.uncounted.Add(ids...)

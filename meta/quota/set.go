@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -70,7 +71,7 @@ func (k *Keeper) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 		return out, err
 	}
 	if found, has := k.linked.LoadAndDelete(id); has {
-		linked := found.(meta.Linked)
+		linked := found.(query.Linked)
 		out.Linked, out.Uncounted, out.LinkedPaths = linked.Files, linked.Uncounted, LinkedPaths(linked)
 	}
 	out.Quota = quotaToProto(q)
@@ -78,7 +79,7 @@ func (k *Keeper) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 }
 
 // LinkedPaths returns the paths for a reply.
-func LinkedPaths(linked meta.Linked) (paths [][]byte) {
+func LinkedPaths(linked query.Linked) (paths [][]byte) {
 	for _, path := range linked.Paths {
 		paths = append(paths, []byte(path))
 	}
@@ -204,7 +205,7 @@ func listQuotas(v meta.View, list []*meta.Quota) (*adminpb.QuotasReply, error) {
 			folders = append(folders, dfs.Ino(q.ID.Number))
 		}
 	}
-	paths, err := v.FolderPaths(folders)
+	paths, err := query.FolderPaths(v, folders)
 	out := &adminpb.QuotasReply{}
 	for _, q := range list {
 		x := quotaToProto(q)

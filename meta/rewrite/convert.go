@@ -16,6 +16,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 )
 
@@ -133,7 +134,7 @@ func (c *conversion) nameSkipped() error {
 	}
 	return c.jobs.group.Node().Frozen(func(v meta.View) error {
 		var left leftout.Names
-		paths, err := v.Paths(over)
+		paths, err := query.Paths(v, over)
 		for _, path := range slices.Sorted(maps.Values(paths)) {
 			left.Add(path)
 		}
@@ -144,7 +145,7 @@ func (c *conversion) nameSkipped() error {
 
 // unconverted checks the job by another walk than its own: it lists the files that have bytes in another layout than theirs.
 func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []member, err error) {
-	err = v.Tree(c.now().Ino, func(ino dfs.Ino, dir bool) error {
+	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
 		if err == nil && dir {
 			return c.checkFolder(v, &attr)

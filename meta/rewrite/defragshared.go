@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 )
 
@@ -40,7 +41,7 @@ type sharedWindow struct {
 
 func readWindow(v meta.View, at window) (w sharedWindow, err error) {
 	w.window = at
-	if w.runs, err = v.Scattered(at.ino, at.number); err != nil || len(w.runs) == 0 {
+	if w.runs, err = query.Scattered(v, at.ino, at.number); err != nil || len(w.runs) == 0 {
 		return w, err
 	}
 	// A file that is older than its inode may be a restored one. Below meta.ExactLevel its chunks got no mark.
@@ -202,7 +203,7 @@ func movePays(pieces []repair.Piece) bool {
 		fetches += len(records) - 1
 	}
 	gain := max(fetches, extents)
-	return gain >= gainLeast && gain*meta.SmallPiece >= bytes
+	return gain >= gainLeast && gain*query.SmallPiece >= bytes
 }
 
 // moveJoins reports whether two pieces are stored apart, although b follows a in every file that has one of them.

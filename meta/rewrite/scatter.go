@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // Times and bounds of noting scattered files.
@@ -43,8 +44,8 @@ func (s *Scatter) Committed(op *meta.Commit) {
 	for i := range op.Files {
 		f := &op.Files[i]
 		for _, e := range f.Extents {
-			if !f.Move && e.Off > 0 && e.Len <= meta.SmallPiece { // most small files have one piece
-				s.note(window{f.Ino, e.Off / meta.WindowBytes}, true)
+			if !f.Move && e.Off > 0 && e.Len <= query.SmallPiece { // most small files have one piece
+				s.note(window{f.Ino, e.Off / query.WindowBytes}, true)
 			}
 		}
 	}
@@ -55,8 +56,8 @@ func (s *Scatter) Listed(attr *dfs.Attr, list []dfs.Extent) {
 	if attr.Ino.IsHidden() {
 		return
 	}
-	for _, run := range meta.ScatteredRuns(list) {
-		for n := run[0].Off / meta.WindowBytes; n*meta.WindowBytes < run[len(run)-1].End(); n++ {
+	for _, run := range query.ScatteredRuns(list) {
+		for n := run[0].Off / query.WindowBytes; n*query.WindowBytes < run[len(run)-1].End(); n++ {
 			s.note(window{attr.Ino, n}, false)
 		}
 	}

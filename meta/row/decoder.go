@@ -1,4 +1,3 @@
-// Package row reads the fields of the values that the masters store.
 package row
 
 import (
@@ -16,16 +15,16 @@ const Version = 1
 
 var errTruncated = errors.New("row is cut short")
 
-// Decoder reads a row from front to back. After the first error it returns zeros, and Done returns the error.
-type Decoder struct {
+// decoder reads a row from front to back. After the first error it returns zeros, and Done returns the error.
+type decoder struct {
 	Left []byte
 	What string
 	Err  error
 }
 
 // Decode begins a row, and checks its version.
-func Decode(what string, b []byte) Decoder {
-	d := Decoder{Left: b, What: what}
+func Decode(what string, b []byte) decoder {
+	d := decoder{Left: b, What: what}
 	if v := d.Byte(); d.Err == nil && v != Version {
 		d.Err = fmt.Errorf("format version %d, this program knows version %d only", v, Version)
 	}
@@ -33,7 +32,7 @@ func Decode(what string, b []byte) Decoder {
 }
 
 // Fail ends the row with an error.
-func (d *Decoder) Fail(err error) {
+func (d *decoder) Fail(err error) {
 	if d.Err == nil {
 		d.Err = err
 	}
@@ -41,7 +40,7 @@ func (d *Decoder) Fail(err error) {
 }
 
 // Byte reads one byte.
-func (d *Decoder) Byte() byte {
+func (d *decoder) Byte() byte {
 	if len(d.Left) == 0 {
 		d.Fail(errTruncated)
 		return 0
@@ -52,7 +51,7 @@ func (d *Decoder) Byte() byte {
 }
 
 // Uvarint reads an unsigned number.
-func (d *Decoder) Uvarint() uint64 {
+func (d *decoder) Uvarint() uint64 {
 	v, n := binary.Uvarint(d.Left)
 	if n <= 0 {
 		d.Fail(errTruncated)
@@ -63,7 +62,7 @@ func (d *Decoder) Uvarint() uint64 {
 }
 
 // Uvarint32 reads an unsigned number of 32 bits.
-func (d *Decoder) Uvarint32() uint32 {
+func (d *decoder) Uvarint32() uint32 {
 	v := d.Uvarint()
 	if v > 1<<32-1 {
 		d.Fail(fmt.Errorf("number %d does not fit in 32 bits", v))
@@ -73,7 +72,7 @@ func (d *Decoder) Uvarint32() uint32 {
 }
 
 // Varint reads a signed number.
-func (d *Decoder) Varint() int64 {
+func (d *decoder) Varint() int64 {
 	v, n := binary.Varint(d.Left)
 	if n <= 0 {
 		d.Fail(errTruncated)
@@ -84,7 +83,7 @@ func (d *Decoder) Varint() int64 {
 }
 
 // Fixed64 reads eight bytes, big-endian.
-func (d *Decoder) Fixed64() uint64 {
+func (d *decoder) Fixed64() uint64 {
 	if len(d.Left) < 8 {
 		d.Fail(errTruncated)
 		return 0
@@ -95,7 +94,7 @@ func (d *Decoder) Fixed64() uint64 {
 }
 
 // String reads a length and that many bytes, up to a limit.
-func (d *Decoder) String(limit int) string {
+func (d *decoder) String(limit int) string {
 	n := d.Uvarint()
 	if n > uint64(limit) {
 		d.Fail(fmt.Errorf("string of %d bytes, at most %d expected", n, limit))
@@ -111,14 +110,14 @@ func (d *Decoder) String(limit int) string {
 }
 
 // Rest reads all that is left.
-func (d *Decoder) Rest() []byte {
+func (d *decoder) Rest() []byte {
 	b := bytes.Clone(d.Left)
 	d.Left = nil
 	return b
 }
 
 // Time reads seconds and nanoseconds.
-func (d *Decoder) Time() dfs.Time {
+func (d *decoder) Time() dfs.Time {
 	t := dfs.Time{Sec: d.Varint(), Nsec: d.Uvarint32()}
 	if t.Nsec >= 1e9 {
 		d.Fail(fmt.Errorf("%d nanoseconds in a time", t.Nsec))
@@ -128,7 +127,7 @@ func (d *Decoder) Time() dfs.Time {
 
 // Count reads the length of a list whose items take at least itemBytes each. So a broken row cannot ask for more
 // memory than it has bytes.
-func (d *Decoder) Count(itemBytes int) int {
+func (d *decoder) Count(itemBytes int) int {
 	n := d.Uvarint()
 	if n > uint64(len(d.Left)/itemBytes) {
 		d.Fail(errTruncated)
@@ -138,7 +137,7 @@ func (d *Decoder) Count(itemBytes int) int {
 }
 
 // Done returns the first error, also when bytes are left.
-func (d *Decoder) Done() error {
+func (d *decoder) Done() error {
 	if d.Err == nil && len(d.Left) != 0 {
 		d.Err = fmt.Errorf("%d bytes after its end", len(d.Left))
 	}

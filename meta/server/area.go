@@ -12,6 +12,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/area"
 	"dfs/meta/lease"
+	"dfs/meta/query"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -87,7 +88,7 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 				return err
 			}
 		}
-		if unfinished, err := v.Unfinished(dfs.Ino(req.Ino)); err != nil || unfinished || req.Ino == 0 {
+		if unfinished, err := query.Unfinished(v, dfs.Ino(req.Ino)); err != nil || unfinished || req.Ino == 0 {
 			return err
 		}
 		area, err := areaWith(v, areas, dfs.Ino(req.Ino))

@@ -15,6 +15,7 @@ import (
 	"dfs/meta/backup"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
+	"dfs/meta/row"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -59,7 +60,7 @@ func TestEveryRowOfABackupCanBeRead(t *testing.T) {
 	_, _, b := backedUp(t)
 	kinds := map[string]int{}
 	_, err := backup.Read(bytes.NewReader(b), func(backup.Head) error { return nil }, func(k, v []byte) error {
-		row, err := meta.Dump(k, v)
+		row, err := row.Dump(k, v)
 		kinds[row.Kind]++
 		return err
 	})

@@ -3,10 +3,10 @@ package server
 import (
 	"time"
 
-	"dfs/meta"
 	"dfs/meta/check"
 	"dfs/meta/copies"
 	"dfs/meta/errand"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/proto/metapb"
 )
@@ -27,6 +27,6 @@ func newErrands(s *Server) errands {
 	return errands{
 		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Progress: errand.Progress{Group: s.group},
 		Trees:   check.Trees{Group: s.group, Scan: errand.NewScan[*metapb.TreeRowsReply](s.ctx, s.wg.Go)},
-		Counter: quota.Counter{Group: s.group, Scan: errand.NewScan[meta.Count](s.ctx, s.wg.Go)},
+		Counter: quota.Counter{Group: s.group, Scan: errand.NewScan[query.Count](s.ctx, s.wg.Go)},
 	}
 }

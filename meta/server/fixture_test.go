@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/store"
 )
 
@@ -74,7 +75,7 @@ func raised(t *testing.T, s *Server) {
 		return nil
 	})
 	if err := s.node.FrozenRows(func(r meta.Reader, _ store.Position) error {
-		for _, p := range meta.Check(r) {
+		for _, p := range query.Check(r) {
 			t.Error(p)
 		}
 		return nil

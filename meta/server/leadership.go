@@ -20,6 +20,7 @@ import (
 	"dfs/meta/intake"
 	"dfs/meta/lease"
 	"dfs/meta/objects"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/meta/rewrite"
@@ -89,7 +90,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	})
 	l.copies = copies.New(t, s.errands.Maker)
 	l.checks.Copies = l.copies.Verify
-	l.checks.Withheld = func() meta.WriterTest { return l.leases.Withheld() }
+	l.checks.Withheld = func() query.WriterTest { return l.leases.Withheld() }
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
 	l.addParts()

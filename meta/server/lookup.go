@@ -10,6 +10,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/history"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -277,7 +278,7 @@ func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.Ope
 		if err := v.Access(s.credOf(req.Session, req.Cred), ino, accessMask(req.Flags)); err != nil {
 			return err
 		}
-		extents, more, err := v.JoinedExtents(ino, 0, int(min(req.Extents, openExtentMax)))
+		extents, more, err := query.JoinedExtents(v, ino, 0, int(min(req.Extents, openExtentMax)))
 		if err != nil {
 			return err
 		}
@@ -318,11 +319,11 @@ func (s *Server) Extents(ctx context.Context, req *metapb.ExtentsRequest) (*meta
 		if err != nil {
 			return err
 		}
-		list := v.JoinedExtents
+		list := query.JoinedExtents
 		if req.Session == 0 { // a mover needs the rows as they are
-			list = v.Extents
+			list = meta.View.Extents
 		}
-		extents, more, err := list(dfs.Ino(req.Ino), req.Off, int(min(req.Limit, extentsMax)))
+		extents, more, err := list(v, dfs.Ino(req.Ino), req.Off, int(min(req.Limit, extentsMax)))
 		if err != nil {
 			return err
 		}

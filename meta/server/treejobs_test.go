@@ -16,6 +16,8 @@ import (
 	"dfs/meta/backup"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
+	"dfs/meta/query"
+	"dfs/meta/row"
 	"dfs/proto/adminpb"
 )
 
@@ -62,7 +64,7 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 	}
 	kinds := map[string]int{}
 	_, err = backup.Read(bytes.NewReader(b.Bytes()), func(backup.Head) error { return nil }, func(k, v []byte) error {
-		row, err := meta.Dump(k, v)
+		row, err := row.Dump(k, v)
 		kinds[row.Kind]++
 		return err
 	})
@@ -86,8 +88,8 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 	s.leading.Load().reapNow(true)
 	err = s.read(t.Context(), func(v meta.View) error {
 		n, _ := v.Counters()
-		if list, _ := v.Snapshots(); n.Inodes != 9 || len(list) > 0 || len(v.Check()) > 0 {
-			t.Errorf("%d inodes, snapshots %v, problems %v", n.Inodes, list, v.Check())
+		if list, _ := v.Snapshots(); n.Inodes != 9 || len(list) > 0 || len(query.CheckView(v)) > 0 {
+			t.Errorf("%d inodes, snapshots %v, problems %v", n.Inodes, list, query.CheckView(v))
 		}
 		_, err := v.Resolve(dfs.Cred{}, "/copy/a/b/f")
 		return err

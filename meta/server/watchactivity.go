@@ -14,6 +14,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/history"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -110,7 +111,7 @@ func (n *namer) learn(v meta.View, places []*metapb.Place) error {
 			}
 		}
 	}
-	paths, err := v.FolderPaths(folders)
+	paths, err := query.FolderPaths(v, folders)
 	if err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (n *namer) search(v meta.View, places []*metapb.Place) error {
 	if c, err := v.Counters(); err != nil || c.Inodes > searchInodesMax {
 		return err
 	}
-	paths, err := v.Paths(wanted)
+	paths, err := query.Paths(v, wanted)
 	for ino := range wanted {
 		n.files[ino] = paths[ino]
 	}

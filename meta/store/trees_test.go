@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // The tree of the benchmarks has small files, and is the first inode of its state.
@@ -51,8 +52,8 @@ func goOn() error { return nil }
 func (c *cutter) clone() {
 	id := c.apply(meta.Command{Op: &meta.StartTreeJob{Kind: meta.JobClone, Nonce: 1, Source: treeTop, Folder: dfs.RootIno, Name: "copy"}}).Token
 	j := c.job(id)
-	var plan meta.ClonePlan
-	c.view(func(v meta.View) (err error) { plan, err = v.PlanClone(*j, 1, goOn); return err })
+	var plan query.ClonePlan
+	c.view(func(v meta.View) (err error) { plan, err = query.PlanClone(v, *j, 1, goOn); return err })
 	c.apply(meta.Command{Op: &meta.BeginClone{Job: id, Snapshot: 1, Total: plan.Total}})
 	for c.apply(meta.Command{Op: &meta.ContinueClone{Job: id}}).More {
 	}
@@ -96,7 +97,7 @@ func BenchmarkCommandsOnATree(b *testing.B) {
 		})
 	}
 	run("du", func() {
-		c.view(func(v meta.View) error { _, err := v.Usage(dfs.Cred{}, treeTop, 0, goOn); return err })
+		c.view(func(v meta.View) error { _, err := query.UsageOf(v, dfs.Cred{}, treeTop, 0, goOn); return err })
 	})
 	run("clone", c.clone)
 	run("remove", c.remove)

@@ -12,6 +12,7 @@ import (
 	"dfs/meta/area"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 )
@@ -23,7 +24,7 @@ const cloneLook = 1 << 18
 type cloning struct {
 	t       *Jobs
 	job     *meta.TreeJob
-	planned meta.ClonePlan
+	planned query.ClonePlan
 }
 
 func (c *cloning) run(ctx context.Context) (err error) {
@@ -77,7 +78,7 @@ func (c *cloning) copy(ctx context.Context) (err error) {
 		return fmt.Errorf("the source, its snapshot or the target's folder was removed or purged meanwhile: %w", dfs.ENOENT)
 	}
 	if err == nil {
-		err = t.walk(ctx, func(v meta.View) error { return v.CheckClone(c.job, c.planned.Names) })
+		err = t.walk(ctx, func(v meta.View) error { return query.CheckClone(v, c.job, c.planned.Names) })
 	}
 	if err == nil && c.job.Foreign && c.planned.IsArea {
 		t.term.Log("a clone cannot share its rewritten bytes with its source", c.dropDeadBytes(ctx))
@@ -145,7 +146,7 @@ func (c *cloning) readSource(ctx context.Context, of dfs.Ino) (snapshot uint64, 
 		snapshot = s.Number
 	}
 	return snapshot, c.t.walk(ctx, func(v meta.View) (err error) {
-		c.planned, err = v.PlanClone(*c.job, snapshot, ctx.Err)
+		c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err)
 		return err
 	})
 }
@@ -218,7 +219,7 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0; {
 		var list []dfs.FileExtent
 		err := c.t.walk(ctx, func(v meta.View) (err error) {
-			list, at, err = v.ForeignExtents(c.job, at, cloneLook)
+			list, at, err = query.ForeignExtents(v, c.job, at, cloneLook)
 			return err
 		})
 		if err == nil && len(list) > 0 && mover == nil {

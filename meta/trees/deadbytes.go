@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 )
 
@@ -23,7 +24,7 @@ func (c *cloning) dropDeadBytes(ctx context.Context) (err error) {
 		var pieces []repair.Piece
 		err = c.t.walk(ctx, func(v meta.View) (err error) {
 			var partial []dfs.FileExtent
-			if partial, at, err = v.ForeignExtents(c.job, at, cloneLook); err == nil && len(partial) > 0 {
+			if partial, at, err = query.ForeignExtents(v, c.job, at, cloneLook); err == nil && len(partial) > 0 {
 				pieces, err = c.withSource(ctx, v, partial)
 			}
 			return err
@@ -62,7 +63,7 @@ func (c *cloning) withSource(ctx context.Context, v meta.View, partial []dfs.Fil
 		err = cmp.Or(err, v.EachRowOfBody(ino, note))
 	}
 	source := v.At(c.job.Snapshot)
-	err = cmp.Or(err, source.Tree(c.job.Source.Real(), func(ino dfs.Ino, dir bool) error {
+	err = cmp.Or(err, query.Tree(source, c.job.Source.Real(), func(ino dfs.Ino, dir bool) error {
 		body, err := source.BodyOf(ino)
 		if err != nil || dir || body == 0 {
 			return err

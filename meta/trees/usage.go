@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -40,7 +41,7 @@ type usageCount struct {
 	cancel context.CancelFunc
 	done   chan struct{} // the rest is set
 
-	result *meta.Usage
+	result *query.Usage
 	err    error
 }
 
@@ -133,7 +134,7 @@ func (c *usageCount) count(ctx context.Context, t *Jobs, cred dfs.Cred, within, 
 		t.term.FlushBriefly(ctx)
 	}
 	c.err = t.walk(ctx, func(v meta.View) (err error) {
-		c.result, err = v.Within(within).Usage(cred, ino, depth, ctx.Err)
+		c.result, err = query.UsageOf(v.Within(within), cred, ino, depth, ctx.Err)
 		return err
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"dfs/client"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 )
 
@@ -416,7 +417,7 @@ func testRewrite(t *testing.T, c *Cluster, level uint32) {
 		c.inspect(func(v meta.View) error {
 			last, err := v.SnapshotNamed("last")
 			top, _ := v.GetAttr(dfs.RootIno)
-			return errors.Join(err, meta.Diff(v.At(last.Number), v, meta.Difference{Old: &top, New: &top}, func(d meta.Difference) error {
+			return errors.Join(err, query.Diff(v.At(last.Number), v, query.Difference{Old: &top, New: &top}, func(d query.Difference) error {
 				t.Errorf("the diff has %s", d.Path)
 				return nil
 			}))

@@ -13,6 +13,7 @@ import (
 	"dfs/chunk/code"
 	"dfs/chunk/record"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // whole returns what is wrong after all faults and clients have ended. The rows of all masters must be equal
@@ -68,9 +69,9 @@ func (c *cluster) rows() error {
 	var indexes []uint64
 	for _, m := range c.masters {
 		h := fnv.New64a()
-		var problems []meta.Problem
+		var problems []query.Problem
 		index, err := m.master.Inspect(func(v meta.View) error {
-			problems = v.Check()
+			problems = query.CheckView(v)
 			return v.EachRow(func(k, row []byte) error {
 				fmt.Fprintf(h, "%d %d ", len(k), len(row))
 				_, _ = h.Write(k)

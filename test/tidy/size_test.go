@@ -13,7 +13,7 @@ const linesMax = 7_000
 
 // largePackages have bounds of their own. Lower a bound after each cut, and never raise one.
 var largePackages = map[string]int{
-	"meta":        20_500,
+	"meta":        15_000,
 	"client":      11_400,
 	"cmd/dfs":     13_200,
 	"meta/server": 9_500,

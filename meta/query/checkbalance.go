@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"maps"
@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // The names of an inode can be in any folder. If each part of a check read all names, the work would grow with the square
@@ -44,22 +46,22 @@ func claimedNames(ino dfs.Ino, mode, nlink uint32) uint32 {
 
 // findDoubts returns the numbers of the sums that are not 0. Rows that cannot be read count for nothing, and their parts
 // report them.
-func findDoubts(v View) (doubts []uint64) {
+func findDoubts(v meta.View) (doubts []uint64) {
 	b, c := balance{}, &checker{v: v}
-	c.eachInode(func(in *inode) {
-		b.add(in.Ino, in.Type(), in.parent, -uint64(claimedNames(in.Ino, in.Mode, in.Nlink)))
-		b.add(dfs.Ino(in.bodyOf()), 0, 0, -in.Alloc)
+	c.eachInode(func(in *row.Inode) {
+		b.add(in.Ino, in.Type(), in.Parent, -uint64(claimedNames(in.Ino, in.Mode, in.Nlink)))
+		b.add(dfs.Ino(in.BodyOf()), 0, 0, -in.Alloc)
 	})
-	c.each(kindDentry, 2, func(k, row []byte) error {
-		list, err := decodeDentries(row)
+	c.each(row.KindDentry, 2, func(k, stored []byte) error {
+		list, err := row.DecodeDentries(stored)
 		for i := 0; err == nil && i < len(list); i++ {
-			b.add(list[i].ino, list[i].mode, dfs.Ino(number(k, 0)), 1)
+			b.add(list[i].Ino, list[i].Mode, dfs.Ino(row.Number(k, 0)), 1)
 		}
 		return nil
 	})
-	c.each(kindExtent, 2, func(k, row []byte) error {
-		if e, err := decodeExtent(number(k, 1), row); err == nil {
-			b.add(dfs.Ino(number(k, 0)), 0, 0, uint64(e.Len))
+	c.each(row.KindExtent, 2, func(k, stored []byte) error {
+		if e, err := row.DecodeExtent(row.Number(k, 1), stored); err == nil {
+			b.add(dfs.Ino(row.Number(k, 0)), 0, 0, uint64(e.Len))
 		}
 		return nil
 	})
@@ -70,7 +72,7 @@ func findDoubts(v View) (doubts []uint64) {
 // isBalanced reports whether a part can believe what its inodes claim. The top of a tree job claims a name, and has none.
 func (c *checker) isBalanced(doubts []uint64) bool {
 	jobs, err := c.v.TreeJobs()
-	if err != nil || c.from == 0 && c.to == 0 || slices.ContainsFunc(jobs, func(j *TreeJob) bool { return j.Top != 0 && c.has(j.Top) }) {
+	if err != nil || c.from == 0 && c.to == 0 || slices.ContainsFunc(jobs, func(j *meta.TreeJob) bool { return j.Top != 0 && c.has(j.Top) }) {
 		return false
 	}
 	return !slices.ContainsFunc(doubts, func(n uint64) bool {

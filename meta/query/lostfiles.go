@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // lifetime says which snapshots have a row: those with a number in (born, last].
@@ -18,16 +20,16 @@ const stillPresent = math.MaxUint64
 func (l lifetime) has(snapshot uint64) bool { return l.born < snapshot && snapshot <= l.last }
 
 // eachLifetime calls fn for the old and the present rows of a kind.
-func (v View) eachLifetime(kind byte, fn func(k, row []byte, l lifetime) error) error {
-	err := eachOld(v.r, key0(kind), key0(kind+1), func(k []byte, born, last uint64, row []byte) (bool, error) {
+func eachLifetime(v meta.View, kind byte, fn func(k, row []byte, l lifetime) error) error {
+	err := meta.EachOld(v.Rows, row.Key0(kind), row.Key0(kind+1), func(k []byte, born, last uint64, row []byte) (bool, error) {
 		return true, fn(k, row, lifetime{born, last})
 	})
 	if err != nil {
 		return err
 	}
-	return v.r.Scan(key0(kind), key0(kind+1), func(k, row []byte) (bool, error) {
-		born, _ := cutBorn(row)
-		return true, fn(k, row, lifetime{born, stillPresent})
+	return v.Rows.Scan(row.Key0(kind), row.Key0(kind+1), func(k, stored []byte) (bool, error) {
+		born, _ := row.CutBorn(stored)
+		return true, fn(k, stored, lifetime{born, stillPresent})
 	})
 }
 
@@ -51,17 +53,17 @@ type WriterTest func(dfs.Ino, dfs.SessionID, dfs.Layout) bool
 // bytes match appears with each of its names, or with its place in the trash. If only an older version matches, the path
 // leads into the newest snapshot with that version. It reads all extents, inodes and names.
 // The files for which also holds, unless it is nil, appear under chunk 0.
-func (v View) FilesWith(match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
-	files, err := v.usesByFile(match, also)
+func FilesWith(v meta.View, match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
+	files, err := usesByFile(v, match, also)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
 	n := fileNamer{v: v, names: map[dfs.Ino][]formerName{}, today: map[dfs.Ino]string{dfs.RootIno: "/"}, then: map[uint64]map[dfs.Ino]string{}}
-	err = v.eachLifetime(kindDentry, func(k, row []byte, l lifetime) error {
-		list, err := decodeDentries(row)
+	err = eachLifetime(v, row.KindDentry, func(k, stored []byte, l lifetime) error {
+		list, err := row.DecodeDentries(stored)
 		for _, e := range list {
-			if files[e.ino] != nil {
-				n.names[e.ino] = append(n.names[e.ino], formerName{dfs.Ino(number(k, 0)), e.name, l})
+			if files[e.Ino] != nil {
+				n.names[e.Ino] = append(n.names[e.Ino], formerName{dfs.Ino(row.Number(k, 0)), e.Name, l})
 			}
 		}
 		return err
@@ -71,7 +73,7 @@ func (v View) FilesWith(match func(dfs.Extent) bool, also WriterTest) (map[dfs.C
 	if err := cmp.Or(err, wholeErr, areasErr); err != nil {
 		return nil, err
 	}
-	n.snapshots = slices.SortedFunc(slices.Values(append(whole, areas...)), byNumber)
+	n.snapshots = slices.SortedFunc(slices.Values(append(whole, areas...)), meta.ByNumber)
 	out := map[dfs.ChunkID][]string{}
 	for ino, chunks := range files {
 		for id, times := range chunks {
@@ -86,10 +88,10 @@ func (v View) FilesWith(match func(dfs.Extent) bool, also WriterTest) (map[dfs.C
 }
 
 // usesByFile finds out when each file had matching extents in each chunk.
-func (v View) usesByFile(match func(dfs.Extent) bool, also WriterTest) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
+func usesByFile(v meta.View, match func(dfs.Extent) bool, also WriterTest) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
 	bodies := map[uint64]map[chunkUse]bool{}
-	err := v.eachLifetime(kindExtent, func(k, row []byte, l lifetime) error {
-		return eachRecord(k, row, func(body dfs.Ino, e dfs.Extent) error {
+	err := eachLifetime(v, row.KindExtent, func(k, row []byte, l lifetime) error {
+		return meta.EachRecord(k, row, func(body dfs.Ino, e dfs.Extent) error {
 			if match(e) {
 				if bodies[uint64(body)] == nil {
 					bodies[uint64(body)] = map[chunkUse]bool{}
@@ -109,12 +111,12 @@ func (v View) usesByFile(match func(dfs.Extent) bool, also WriterTest) (map[dfs.
 		}
 		files[ino][chunk] = append(files[ino][chunk], l)
 	}
-	return files, v.eachLifetime(kindInode, func(k, row []byte, l lifetime) error {
-		in, err := decodeInode(dfs.Ino(number(k, 0)), row)
-		if err == nil && also != nil && l.last == stillPresent && in.writer.session != 0 && also(in.Ino, in.writer.session, in.Layout) {
+	return files, eachLifetime(v, row.KindInode, func(k, stored []byte, l lifetime) error {
+		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), stored)
+		if err == nil && also != nil && l.last == stillPresent && in.Writer.Session != 0 && also(in.Ino, in.Writer.Session, in.Layout) {
 			note(in.Ino, 0, l)
 		}
-		for use := range bodies[in.bodyOf()] {
+		for use := range bodies[in.BodyOf()] {
 			if both := (lifetime{max(l.born, use.born), min(l.last, use.last)}); both.born < both.last {
 				note(in.Ino, use.chunk, both)
 			}
@@ -125,10 +127,10 @@ func (v View) usesByFile(match func(dfs.Extent) bool, also WriterTest) (map[dfs.
 
 // fileNamer finds the paths of versions of files.
 type fileNamer struct {
-	v         View
+	v         meta.View
 	names     map[dfs.Ino][]formerName
-	snapshots []Snapshot                    // the oldest first
-	today     map[dfs.Ino]string            // paths of folders, for dirPath
+	snapshots []meta.Snapshot               // the oldest first
+	today     map[dfs.Ino]string            // paths of folders, for DirPath
 	then      map[uint64]map[dfs.Ino]string // the same, by snapshot
 }
 
@@ -151,13 +153,13 @@ func (n *fileNamer) paths(ino dfs.Ino, times []lifetime) (paths []string, err er
 		}
 		if n.then[s.Number] == nil {
 			top := cmp.Or(s.Area, dfs.RootIno)
-			at, err := n.v.dirPath(top, n.today)
+			at, err := n.v.DirPath(top, n.today)
 			if err != nil {
 				return nil, err
 			}
 			n.then[s.Number] = map[dfs.Ino]string{top: path.Join(cmp.Or(at, s.Path), dfs.SnapshotsLongName, s.Name) + "/"}
 		}
-		if paths, err = n.named(n.v.of(&s), ino, s.Number, n.then[s.Number]); err != nil || len(paths) > 0 {
+		if paths, err = n.named(n.v.Of(&s), ino, s.Number, n.then[s.Number]); err != nil || len(paths) > 0 {
 			return paths, err
 		}
 	}
@@ -168,12 +170,12 @@ func (n *fileNamer) paths(ino dfs.Ino, times []lifetime) (paths []string, err er
 }
 
 // named returns the paths of a file in the view of a snapshot, or of the present.
-func (n *fileNamer) named(v View, ino dfs.Ino, snapshot uint64, folders map[dfs.Ino]string) (paths []string, err error) {
+func (n *fileNamer) named(v meta.View, ino dfs.Ino, snapshot uint64, folders map[dfs.Ino]string) (paths []string, err error) {
 	for _, x := range n.names[ino] {
 		if !x.has(snapshot) {
 			continue
 		}
-		folder, err := v.dirPath(x.folder, folders)
+		folder, err := v.DirPath(x.folder, folders)
 		if _, verdict := err.(dfs.Errno); err != nil && !verdict { // a verdict says that the snapshot leaves the folder out
 			return nil, err
 		}
@@ -186,20 +188,20 @@ func (n *fileNamer) named(v View, ino dfs.Ino, snapshot uint64, folders map[dfs.
 
 // inTrash returns the path of an inode in the trash; empty if it is not there. A removed folder shows its own trash.
 func (n *fileNamer) inTrash(ino dfs.Ino) (below string, _ error) {
-	for range depthMax {
-		in, err := n.v.inode(ino)
-		if err != nil || in == nil || in.trashed == 0 {
+	for range meta.DepthMax {
+		in, err := n.v.InodeRow(ino)
+		if err != nil || in == nil || in.Trashed == 0 {
 			return "", err
 		}
-		t, err := n.v.trashed(in.trashed, ino)
+		t, err := n.v.TrashRow(in.Trashed, ino)
 		if err != nil {
 			return "", err
 		}
-		if newest, err := n.v.trashedAs(in.trashed, t.Name); err != nil || newest.Ino != ino {
-			t.Name = t.longName()
+		if newest, err := n.v.TrashedAs(in.Trashed, t.Name); err != nil || newest.Ino != ino {
+			t.Name = t.LongName()
 		}
-		below, ino = "/"+t.Name+below, in.trashed
-		if folder, err := n.v.dirPath(ino, n.today); err != nil || folder != "" {
+		below, ino = "/"+t.Name+below, in.Trashed
+		if folder, err := n.v.DirPath(ino, n.today); err != nil || folder != "" {
 			return folder + dfs.TrashLongName + below, err
 		}
 	}

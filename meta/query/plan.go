@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -9,14 +9,16 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // Plan is what a restore from a snapshot needs, and what it cannot do.
 type Plan struct {
-	Growth map[QuotaID]dfs.Use // what it adds to quotas in the end
-	Notes  []string            // for the admin
-	Stay   map[string]bool     // the folders above what the snapshot leaves out, by their paths below the target
-	Missed uint64              // names for which the restore will fail
+	Growth map[meta.QuotaID]dfs.Use // what it adds to quotas in the end
+	Notes  []string                 // for the admin
+	Stay   map[string]bool          // the folders above what the snapshot leaves out, by their paths below the target
+	Missed uint64                   // names for which the restore will fail
 	Usurps []Usurper
 	Reader string // who could not reach the target then, and can today; see access.NewReader
 	Only   string // a file that the restore would remove for its old name, which is purged
@@ -33,10 +35,10 @@ const notesMax = 20
 
 // planner finds a Plan.
 type planner struct {
-	then, now View
+	then, now meta.View
 	top       string
 	rules     dfs.Rules
-	growth    growth
+	growth    meta.Growth
 	notes     []string
 	unnamed   int // further notes
 	freed     int // folders whose trash rules no row has any more
@@ -73,11 +75,11 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 }
 
 // PlanRestore plans to make a target as it was in a snapshot.
-func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
-	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, borders: map[string]dfs.Ino{}}
+func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
+	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: meta.Growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, borders: map[string]dfs.Ino{}}
 	p.purged, p.removed = map[dfs.Ino]bool{}, map[dfs.Ino]string{}
-	cl, err := v.cluster()
-	if p.level = cl.level; err != nil {
+	cl, err := v.ClusterRow()
+	if p.level = cl.Level; err != nil {
 		return Plan{}, err
 	}
 	top, err := p.find(snapshot, at)
@@ -93,7 +95,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 		}
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.old)) {
-		same, sameErr := v.StillThere(p.then, ino)
+		same, sameErr := StillThere(v, p.then, ino)
 		if l, today := p.old[ino], p.gone[ino]; l.replaced && l.seen < l.of && !same && (today == nil || !today.replaced || today.seen == today.of) {
 			p.note("%s had hard links outside of the restored path: those do not come back", l.path)
 		}
@@ -109,7 +111,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 		}
 	}
 	slices.Sort(p.notes)
-	maps.DeleteFunc(p.growth, func(_ QuotaID, u dfs.Use) bool { return u.Bytes <= 0 && u.Files <= 0 })
+	maps.DeleteFunc(p.growth, func(_ meta.QuotaID, u dfs.Use) bool { return u.Bytes <= 0 && u.Files <= 0 })
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
@@ -132,7 +134,7 @@ func (p *planner) note(format string, args ...any) {
 }
 
 // find returns both sides of a target, and adds the missing folders above it.
-func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
+func (p *planner) find(snapshot uint64, at meta.Target) (d Difference, err error) {
 	folder, err := p.now.GetAttr(at.Folder)
 	if err != nil {
 		return d, err
@@ -144,7 +146,7 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 	}
 	for up := at.Top; len(up) > 1; {
 		up = path.Dir(up)
-		old, _ := p.now.Then(snapshot, Target{dfs.RootIno, "/", up[1:]}) // the snapshot may lack it
+		old, _ := p.now.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: up[1:]}) // the snapshot may lack it
 		now, err := p.now.Walk(dfs.RootIno, up)
 		if err = cmp.Or(err, p.noteOther(&old, &now, up)); err != nil {
 			return d, err
@@ -164,24 +166,24 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 			return d, nil
 		}
 		if way[i].Above != 0 {
-			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
+			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&meta.ModePerm)
 		}
 		if d.New != nil && d.New.IsDir() {
 			d.area, err = d.New.Area, p.noteOther(&old, d.New, at.Prefix(i).Path())
-		} else if err = p.growth.move(p.now, charge{}, chargeIn(&old, d.area)); err != nil {
+		} else if err = p.growth.Move(p.now, row.Charge{}, chargeIn(&old, d.area)); err != nil {
 			return d, err
 		} else {
 			err = p.lostBy(&old, path.Join(at.Top, path.Join(names[:i]...)))
 		}
-		next, nextErr := p.now.entry(d.New, names[i])
+		next, nextErr := entry(p.now, d.New, names[i])
 		if d.New = next; err != nil || nextErr != nil {
 			return d, cmp.Or(err, nextErr)
 		}
 	}
 }
 
-func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
-	return charge{dfs.Account{Area: area, UID: a.UID, GID: a.GID}, dfs.Use{Bytes: int64(a.Alloc), Files: 1}}
+func chargeIn(a *dfs.Attr, area dfs.Ino) row.Charge {
+	return row.Charge{Account: dfs.Account{Area: area, UID: a.UID, GID: a.GID}, Use: dfs.Use{Bytes: int64(a.Alloc), Files: 1}}
 }
 
 // add plans one name.
@@ -206,13 +208,13 @@ func (p *planner) add(d Difference, same bool) error {
 		return nil
 	}
 	if d.Old != nil && d.Old.IsDir() {
-		err := p.then.eachAbsent(d.Old.Ino, func(e dentry, purged bool) error {
-			now, err := p.now.entry(d.New, e.name)
+		err := eachAbsent(p.then, d.Old.Ino, func(e row.Dentry, purged bool) error {
+			now, err := entry(p.now, d.New, e.Name)
 			if purged && now == nil {
-				p.note("%s does not come back: it was purged", path.Join(name, e.name))
+				p.note("%s does not come back: it was purged", path.Join(name, e.Name))
 			}
-			if purged && (now == nil || now.Ino != e.ino) {
-				p.purged[e.ino] = true
+			if purged && (now == nil || now.Ino != e.Ino) {
+				p.purged[e.Ino] = true
 			}
 			return err
 		})
@@ -221,7 +223,7 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	if d.folders() {
-		if d.Old.Layout != d.New.Layout && p.level < TrustLevel {
+		if d.Old.Layout != d.New.Layout && p.level < meta.TrustLevel {
 			p.policies++
 		} else if d.Old.Layout != d.New.Layout {
 			p.note("%s gets the policy %v back, and converted data stays as it is: see 'dfs policy apply'", name, d.Old.Layout)
@@ -229,9 +231,9 @@ func (p *planner) add(d Difference, same bool) error {
 		if err := p.lacks(d.Old, d.New, name); err != nil {
 			return err
 		}
-		return p.growth.move(p.now, chargeIn(d.New, d.New.Area), chargeIn(d.Old, d.New.Area))
+		return p.growth.Move(p.now, chargeIn(d.New, d.New.Area), chargeIn(d.Old, d.New.Area))
 	}
-	var from, to charge
+	var from, to row.Charge
 	if d.Old != nil {
 		l := count(p.old, d.Old, name)
 		if area := p.areaAfter(name, d.area); l.seen == 1 {
@@ -259,7 +261,7 @@ func (p *planner) add(d Difference, same bool) error {
 	if p.rules&dfs.RuleQuotas == 0 {
 		return nil
 	}
-	return p.growth.move(p.now, from, to)
+	return p.growth.Move(p.now, from, to)
 }
 
 // areaAfter returns what stands for the area of a name after the restore. today is that of the nearest folder that exists.
@@ -277,14 +279,14 @@ func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	if !old.IsDir() {
 		return nil
 	}
-	if p.level >= TrustLevel {
-		r, err := p.now.rulesOf(old.Ino)
-		if r.needBorder() {
+	if p.level >= meta.TrustLevel {
+		r, err := p.now.RulesOf(old.Ino)
+		if r.NeedBorder() {
 			p.borders[name] = old.Ino
 		}
 		if err != nil || old.Area != old.Ino {
 			return err
-		} else if r != (folderRules{}) {
+		} else if r != (meta.FolderRules{}) {
 			p.note("%s comes back as a new folder with its last rules: certificates that were limited to it do not reach it", name)
 			return nil
 		}
@@ -295,12 +297,12 @@ func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	if p.rules&dfs.RuleTrash == 0 {
 		return nil
 	}
-	in, err := p.now.inode(old.Ino)
+	in, err := p.now.InodeRow(old.Ino)
 	if in == nil {
 		p.freed++
 		return err
 	}
-	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(old.Ino)))
+	rule, err := p.now.Rows.Get(row.Key1(row.KindTrashRule, uint64(old.Ino)))
 	if rule != nil {
 		p.note("%s comes back without its trash rule: see 'dfs trash set'", name)
 	}
@@ -315,7 +317,7 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	if now.Area == now.Ino {
 		p.note("%s is removed with its quota, and certificates that are limited to it reach nothing any more", name)
 	}
-	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
+	rule, err := p.now.Rows.Get(row.Key1(row.KindTrashRule, uint64(now.Ino)))
 	if rule != nil {
 		p.note("%s is removed with its trash rule", name)
 	}
@@ -324,26 +326,26 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 
 // noteOther notes today's folder at a path if it is neither the old one nor its heir.
 func (p *planner) noteOther(old, now *dfs.Attr, name string) error {
-	was, wasErr := p.then.inode(old.Ino)
-	is, err := p.now.inode(now.Ino)
-	if was != nil && is != nil && was.family() != is.family() {
+	was, wasErr := p.then.InodeRow(old.Ino)
+	is, err := p.now.InodeRow(now.Ino)
+	if was != nil && is != nil && was.Family() != is.Family() {
 		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name})
 	}
 	return cmp.Or(wasErr, err)
 }
 
 // newReader compares the folders above a target, then and after the restore. Those that are missing come back as they were.
-func (p *planner) newReader(at Target, old *dfs.Attr) (string, error) {
+func (p *planner) newReader(at meta.Target, old *dfs.Attr) (string, error) {
 	if at.Below == "" && !old.IsDir() {
-		at = Target{dfs.RootIno, "/", at.Top[1:]}
+		at = meta.Target{Folder: dfs.RootIno, Top: "/", Below: at.Top[1:]}
 	}
 	parent := at.Prefix(max(len(at.Names())-1, 0))
 	deepest, n, err := p.now.Deepest(parent)
 	if err == nil && !deepest.IsDir() {
 		deepest, n, err = p.now.Deepest(parent.Prefix(n - 1))
 	}
-	now, nowErr := p.now.gatesTo(deepest.Ino)
-	then, thenErr := p.then.gatesTo(old.Ino)
+	now, nowErr := gatesTo(p.now, deepest.Ino)
+	then, thenErr := gatesTo(p.then, old.Ino)
 	if err = cmp.Or(err, nowErr, thenErr); err != nil {
 		return "", err
 	}
@@ -351,8 +353,8 @@ func (p *planner) newReader(at Target, old *dfs.Attr) (string, error) {
 	if at.Below == "" {
 		now = now[:len(now)-1]
 	} else if !old.IsDir() {
-		folder, failure := p.now.Then(p.then.snapshot, parent)
-		then, err = p.then.gatesTo(folder.Ino)
+		folder, failure := p.now.Then(p.then.SnapshotNumber, parent)
+		then, err = gatesTo(p.then, folder.Ino)
 		err = cmp.Or(failure, err)
 	}
 	missing := min(len(parent.Names())-n, len(then))
@@ -360,14 +362,14 @@ func (p *planner) newReader(at Target, old *dfs.Attr) (string, error) {
 }
 
 // gatesTo lists the permissions from the root to a folder. Of a file, which knows no folder, it has only its own.
-func (v View) gatesTo(ino dfs.Ino) (list []access.Gate, err error) {
-	in, err := v.stale(ino)
+func gatesTo(v meta.View, ino dfs.Ino) (list []access.Gate, err error) {
+	in, err := v.ExistingInode(ino)
 	if err != nil {
 		return nil, err
 	}
-	way, err := version{in, v}.ancestors(dfs.RootIno, v.framed)
-	for _, f := range append(way, version{in, v}) {
-		acl, failure := f.rows.aclBytes(f.inode, dfs.XattrAccessACL)
+	way, err := meta.Version{Inode: in, Rows: v}.Ancestors(dfs.RootIno, v.Framed)
+	for _, f := range append(way, meta.Version{Inode: in, Rows: v}) {
+		acl, failure := f.Rows.ACLBytes(f.Inode, dfs.XattrAccessACL)
 		list, err = append(list, access.Gate{Attr: f.Attr, ACL: slices.Clone(acl)}), cmp.Or(err, failure)
 	}
 	return list, err
@@ -384,11 +386,11 @@ func (p *planner) lacks(old, now *dfs.Attr, name string) error {
 	if old.Area == old.Ino && now.Area != now.Ino {
 		p.note("%s is another folder today, without the quota of then, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
 	}
-	had, err := p.now.r.Get(key1(kindTrashRule, uint64(old.Ino)))
+	had, err := p.now.Rows.Get(row.Key1(row.KindTrashRule, uint64(old.Ino)))
 	if had == nil {
 		return err
 	}
-	has, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
+	has, err := p.now.Rows.Get(row.Key1(row.KindTrashRule, uint64(now.Ino)))
 	if has == nil {
 		p.note("%s is another folder today, without the trash rule of then: see 'dfs trash set'", name)
 	}

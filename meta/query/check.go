@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // Problem is a contradiction that a sound table cannot have.
@@ -30,9 +32,10 @@ func (p Problem) String() string {
 const ProblemsMax = 1000
 
 // Check reads the whole table, and returns rows that contradict each other or cannot be read.
-func Check(r Reader) []Problem { return check(NewView(r)) }
+func Check(r meta.Reader) []Problem { return CheckView(meta.NewView(r)) }
 
-func check(v View) (all []Problem) {
+// CheckView is Check of the table that v reads.
+func CheckView(v meta.View) (all []Problem) {
 	var c Checking
 	for more := true; more && len(all) < ProblemsMax; {
 		var found []Problem
@@ -52,15 +55,15 @@ const checkInodes = 1 << 20
 type Checking struct {
 	Inodes uint64 // that were checked so far
 
-	from   dfs.Ino // where the next part begins
-	stage  stage
-	doubts []uint64 // see findDoubts
-	most   int      // inodes in a part; 0: checkInodes
+	from       dfs.Ino // where the next part begins
+	stage      stage
+	doubts     []uint64 // see findDoubts
+	PartInodes int      // inodes in a part; 0: checkInodes
 }
 
 // Next checks the next part, and reports whether there is another one.
-func (k *Checking) Next(v View) (problems []Problem, more bool) {
-	c := &checker{v: v, from: k.from, most: k.most}
+func (k *Checking) Next(v meta.View) (problems []Problem, more bool) {
+	c := &checker{v: v, from: k.from, most: k.PartInodes}
 	if c.most == 0 {
 		c.most = checkInodes
 	}
@@ -89,9 +92,9 @@ func (k *Checking) Next(v View) (problems []Problem, more bool) {
 	return c.problems, !k.Done()
 }
 
-// facts is what an inode's own row and the other rows say of it. There is one for each inode, so it is small and
+// Facts is what an inode's own row and the other rows say of it. There is one for each inode, so it is small and
 // has no pointers.
-type facts struct {
+type Facts struct {
 	ino, parent, body dfs.Ino // body as in the row: 0 is the inode's own number
 	size, has         uint64  // has: bytes in extents, by the row
 	alloc, end        uint64  // by its extents
@@ -102,39 +105,39 @@ type facts struct {
 	orphan, trashed, reached       bool   // reached: a walk up from here ends at the root
 }
 
-func (f *facts) is(kind uint32) bool { return f.mode&dfs.TypeMask == kind }
+func (f *Facts) is(kind uint32) bool { return f.mode&dfs.TypeMask == kind }
 
-// factsSlab is how many facts are allocated at once, so that a growing table is not copied.
-const factsSlab = 4096
+// FactsSlab is how many facts are allocated at once, so that a growing table is not copied.
+const FactsSlab = 4096
 
 // factTable has the facts of all inodes, in the order of their numbers.
 type factTable struct {
-	slabs [][]facts
-	last  *facts // the last one found, because rows of one inode are together
+	slabs [][]Facts
+	last  *Facts // the last one found, because rows of one inode are together
 }
 
 // add adds the facts of the next inode.
-func (t *factTable) add(f facts) {
-	if n := len(t.slabs); n == 0 || len(t.slabs[n-1]) == factsSlab {
-		t.slabs = append(t.slabs, make([]facts, 0, factsSlab))
+func (t *factTable) add(f Facts) {
+	if n := len(t.slabs); n == 0 || len(t.slabs[n-1]) == FactsSlab {
+		t.slabs = append(t.slabs, make([]Facts, 0, FactsSlab))
 	}
 	at := &t.slabs[len(t.slabs)-1]
 	*at = append(*at, f)
 }
 
 // get finds the facts of an inode; nil when it has no row.
-func (t *factTable) get(ino dfs.Ino) *facts {
+func (t *factTable) get(ino dfs.Ino) *Facts {
 	if t.last != nil && t.last.ino == ino {
 		return t.last
 	}
-	i, found := slices.BinarySearchFunc(t.slabs, ino, func(s []facts, ino dfs.Ino) int { return cmp.Compare(s[0].ino, ino) })
+	i, found := slices.BinarySearchFunc(t.slabs, ino, func(s []Facts, ino dfs.Ino) int { return cmp.Compare(s[0].ino, ino) })
 	if !found {
 		i--
 	}
 	if i < 0 {
 		return nil
 	}
-	j, found := slices.BinarySearchFunc(t.slabs[i], ino, func(f facts, ino dfs.Ino) int { return cmp.Compare(f.ino, ino) })
+	j, found := slices.BinarySearchFunc(t.slabs[i], ino, func(f Facts, ino dfs.Ino) int { return cmp.Compare(f.ino, ino) })
 	if !found {
 		return nil
 	}
@@ -143,7 +146,7 @@ func (t *factTable) get(ino dfs.Ino) *facts {
 }
 
 // each calls fn for all facts.
-func (t *factTable) each(fn func(*facts)) {
+func (t *factTable) each(fn func(*Facts)) {
 	for _, slab := range t.slabs {
 		for i := range slab {
 			fn(&slab[i])
@@ -155,22 +158,22 @@ func (t *factTable) len() int {
 	if len(t.slabs) == 0 {
 		return 0
 	}
-	return (len(t.slabs)-1)*factsSlab + len(t.slabs[len(t.slabs)-1])
+	return (len(t.slabs)-1)*FactsSlab + len(t.slabs[len(t.slabs)-1])
 }
 
 type checker struct {
-	v        View
+	v        meta.View
 	from, to dfs.Ino // inodes of this part; to 0: up to the last
 	most     int     // of these inodes
 	balanced bool    // they have the names that they claim, and their bodies have an inode
 	inodes   factTable
 	below    map[dfs.Ino]bool   // other folders that are below the root
 	bodies   map[uint64]dfs.Ino // of inodes that keep their extents under another number; nil: not read yet
-	chunks   map[dfs.ChunkID]*chunk
+	chunks   map[dfs.ChunkID]*row.ChunkState
 	live     map[dfs.ChunkID]uint64
 	groups   map[dfs.PG]uint64
-	sessions map[dfs.SessionID]*Session
-	sum      counts
+	sessions map[dfs.SessionID]*meta.Session
+	sum      row.Counts
 	trashed  int // inodes
 	held     int
 	problems []Problem
@@ -197,17 +200,17 @@ func (c *checker) other(format string, args ...any) {
 
 // each calls fn for all rows of a kind. Rows that fn cannot read are problems.
 func (c *checker) each(kind byte, numbers int, fn func(k, b []byte) error) {
-	c.span(key0(kind), key0(kind+1), numbers, fn)
+	c.span(row.Key0(kind), row.Key0(kind+1), numbers, fn)
 }
 
 // ours is each for the rows of this part's inodes.
 func (c *checker) ours(kind byte, numbers int, fn func(k, b []byte) error) {
-	lo, hi := key0(kind), key0(kind+1)
+	lo, hi := row.Key0(kind), row.Key0(kind+1)
 	if c.from != 0 {
-		lo = key1(kind, uint64(c.from))
+		lo = row.Key1(kind, uint64(c.from))
 	}
 	if c.to != 0 {
-		hi = key1(kind, uint64(c.to))
+		hi = row.Key1(kind, uint64(c.to))
 	}
 	c.span(lo, hi, numbers, fn)
 }
@@ -217,7 +220,7 @@ func (c *checker) has(ino dfs.Ino) bool { return ino >= c.from && (c.to == 0 || 
 
 func (c *checker) span(lo, hi []byte, numbers int, fn func(k, b []byte) error) {
 	kind := lo[0]
-	err := c.v.r.Scan(lo, hi, func(k, b []byte) (bool, error) {
+	err := c.v.Rows.Scan(lo, hi, func(k, b []byte) (bool, error) {
 		if len(k) < 1+8*numbers || !namedKind(kind) && len(k) != 1+8*numbers {
 			c.other("key %x has the wrong length", k)
 			return true, nil
@@ -238,8 +241,8 @@ func (c *checker) span(lo, hi []byte, numbers int, fn func(k, b []byte) error) {
 
 // namedKind reports whether keys of a kind differ in length.
 func namedKind(kind byte) bool {
-	return kind == kindXattr || kind == kindSetting || kind == kindOld || kind == kindOldIndex || kind == kindPurge ||
-		kind == kindAreaIndex || kind == kindAreaHistory
+	return kind == row.KindXattr || kind == row.KindSetting || kind == row.KindOld || kind == row.KindOldIndex || kind == row.KindPurge ||
+		kind == row.KindAreaIndex || kind == row.KindAreaHistory
 }
 
 // errEnough ends a scan of rows.
@@ -255,8 +258,8 @@ func (c *checker) part() {
 
 // rest checks the rows that belong to no inode, and the sums over all rows.
 func (c *checker) rest() {
-	c.chunks, c.live = map[dfs.ChunkID]*chunk{}, map[dfs.ChunkID]uint64{}
-	c.groups, c.sessions = map[dfs.PG]uint64{}, map[dfs.SessionID]*Session{}
+	c.chunks, c.live = map[dfs.ChunkID]*row.ChunkState{}, map[dfs.ChunkID]uint64{}
+	c.groups, c.sessions = map[dfs.PG]uint64{}, map[dfs.SessionID]*meta.Session{}
 	c.strangers()
 	c.sumUp()
 	c.readSessions()
@@ -282,9 +285,9 @@ func (c *checker) strangers() {
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
 		if i < len(kinds) {
-			hi = key0(kinds[i])
+			hi = row.Key0(kinds[i])
 		}
-		err := c.v.r.Scan(lo, hi, func(k, _ []byte) (bool, error) {
+		err := c.v.Rows.Scan(lo, hi, func(k, _ []byte) (bool, error) {
 			c.other("key %x is of no known kind", k)
 			return len(c.problems) < ProblemsMax, nil
 		})
@@ -292,42 +295,42 @@ func (c *checker) strangers() {
 			c.other("reading all rows: %v", err)
 		}
 		if i < len(kinds) {
-			lo = key0(kinds[i] + 1)
+			lo = row.Key0(kinds[i] + 1)
 		}
 	}
 }
 
 func (c *checker) readInodes() {
-	c.ours(kindInode, 1, func(k, b []byte) error {
-		ino := dfs.Ino(number(k, 0))
+	c.ours(row.KindInode, 1, func(k, b []byte) error {
+		ino := dfs.Ino(row.Number(k, 0))
 		if c.inodes.len() == c.most {
 			c.to = ino
 			return errEnough
 		}
-		in, err := decodeInode(ino, b)
+		in, err := row.DecodeInode(ino, b)
 		if err != nil {
 			return err
 		}
-		if (in.Type() == dfs.TypeLink) != (in.target != "") || in.target != "" && uint64(len(in.target)) != in.Size {
-			c.ino(ino, "mode %o, size %d and a target of %d bytes", in.Mode, in.Size, len(in.target))
+		if (in.Type() == dfs.TypeLink) != (in.Target != "") || in.Target != "" && uint64(len(in.Target)) != in.Size {
+			c.ino(ino, "mode %o, size %d and a target of %d bytes", in.Mode, in.Size, len(in.Target))
 		}
-		if (in.parent != 0) != in.IsDir() {
-			c.ino(ino, "mode %o and parent %d", in.Mode, in.parent)
+		if (in.Parent != 0) != in.IsDir() {
+			c.ino(ino, "mode %o and parent %d", in.Mode, in.Parent)
 		}
 		if in.Alloc > 0 && !in.IsFile() {
 			c.ino(ino, "mode %o has %d bytes", in.Mode, in.Alloc)
 		}
-		c.inodes.add(facts{
-			ino: ino, parent: in.parent, body: in.body, size: in.Size, has: in.Alloc,
-			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.trashed != 0,
+		c.inodes.add(Facts{
+			ino: ino, parent: in.Parent, body: in.Body, size: in.Size, has: in.Alloc,
+			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.Trashed != 0,
 		})
-		if in.s3.ordered != 0 {
+		if in.S3.Ordered != 0 {
 			return c.checkOrder(in)
 		}
 		return nil
 	})
-	c.ours(kindOrphan, 1, func(k, b []byte) error {
-		ino := dfs.Ino(number(k, 0))
+	c.ours(row.KindOrphan, 1, func(k, b []byte) error {
+		ino := dfs.Ino(row.Number(k, 0))
 		if f := c.inodes.get(ino); f == nil {
 			c.ino(ino, "is an orphan without a row")
 		} else {
@@ -342,11 +345,11 @@ func (c *checker) readDentries() {
 	each := c.each
 	if c.balanced {
 		each = c.ours
-		c.inodes.each(func(f *facts) { f.names = claimedNames(f.ino, f.mode, f.nlink) })
+		c.inodes.each(func(f *Facts) { f.names = claimedNames(f.ino, f.mode, f.nlink) })
 	}
-	each(kindDentry, 2, func(k, b []byte) error {
-		dir := dfs.Ino(number(k, 0))
-		list, err := decodeDentries(b)
+	each(row.KindDentry, 2, func(k, b []byte) error {
+		dir := dfs.Ino(row.Number(k, 0))
+		list, err := row.DecodeDentries(b)
 		if err != nil && !c.has(dir) {
 			return nil // another part reports it
 		}
@@ -355,12 +358,12 @@ func (c *checker) readDentries() {
 		}
 		for i, e := range list {
 			if c.has(dir) {
-				if slices.ContainsFunc(list[:i], func(o dentry) bool { return o.name == e.name }) {
-					c.ino(dir, "has %q twice", e.name)
+				if slices.ContainsFunc(list[:i], func(o row.Dentry) bool { return o.Name == e.Name }) {
+					c.ino(dir, "has %q twice", e.Name)
 				}
-				c.entry(dir, e, number(k, 1))
+				c.entry(dir, e, row.Number(k, 1))
 			}
-			if c.has(e.ino) && !c.balanced {
+			if c.has(e.Ino) && !c.balanced {
 				c.named(dir, e)
 			}
 		}
@@ -369,54 +372,54 @@ func (c *checker) readDentries() {
 }
 
 // entry takes a name in a folder of this part into account.
-func (c *checker) entry(dir dfs.Ino, e dentry, hash uint64) {
-	if c.v.hash(e.name) != hash {
-		c.ino(dir, "keeps %q under hash %x", e.name, hash)
+func (c *checker) entry(dir dfs.Ino, e row.Dentry, hash uint64) {
+	if c.v.Hash(e.Name) != hash {
+		c.ino(dir, "keeps %q under hash %x", e.Name, hash)
 	}
 	d := c.inodes.get(dir)
 	if d == nil || !d.is(dfs.TypeDir) {
-		c.ino(dir, "is no folder and has entry %q", e.name)
+		c.ino(dir, "is no folder and has entry %q", e.Name)
 		return
 	}
 	d.entries++
-	if e.mode == dfs.TypeDir {
+	if e.Mode == dfs.TypeDir {
 		d.sub++
 	}
 }
 
 // named takes a name of an inode of this part into account.
-func (c *checker) named(dir dfs.Ino, e dentry) {
-	f := c.inodes.get(e.ino)
+func (c *checker) named(dir dfs.Ino, e row.Dentry) {
+	f := c.inodes.get(e.Ino)
 	if f == nil {
-		c.ino(dir, "entry %q leads to inode %d, which has no row", e.name, e.ino)
+		c.ino(dir, "entry %q leads to inode %d, which has no row", e.Name, e.Ino)
 		return
 	}
 	f.names++
-	if !f.is(e.mode) {
-		c.ino(dir, "entry %q says type %o, inode %d is %o", e.name, e.mode, e.ino, f.mode)
+	if !f.is(e.Mode) {
+		c.ino(dir, "entry %q says type %o, inode %d is %o", e.Name, e.Mode, e.Ino, f.mode)
 	}
 	if f.is(dfs.TypeDir) && f.parent != dir {
-		c.ino(e.ino, "is in folder %d and says that its parent is %d", dir, f.parent)
+		c.ino(e.Ino, "is in folder %d and says that its parent is %d", dir, f.parent)
 	}
 }
 
 func (c *checker) readExtents() {
-	c.ours(kindExtent, 2, func(k, b []byte) error {
-		e, err := decodeExtent(number(k, 1), b)
+	c.ours(row.KindExtent, 2, func(k, b []byte) error {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
 		if err != nil {
 			return err
 		}
-		if f := c.inodes.get(dfs.Ino(number(k, 0))); f != nil && f.body == 0 {
+		if f := c.inodes.get(dfs.Ino(row.Number(k, 0))); f != nil && f.body == 0 {
 			c.extent(f, e)
-		} else if !c.balanced && c.owner(number(k, 0)) == 0 {
-			c.other("extent of body %d, which is no inode's", number(k, 0))
+		} else if !c.balanced && c.owner(row.Number(k, 0)) == 0 {
+			c.other("extent of body %d, which is no inode's", row.Number(k, 0))
 		}
 		return nil
 	})
-	c.inodes.each(func(f *facts) {
+	c.inodes.each(func(f *Facts) {
 		if f.body != 0 { // the part with that inode reports a row that cannot be read
-			_ = c.v.r.Scan(key1(kindExtent, uint64(f.body)), after(kindExtent, uint64(f.body)), func(k, b []byte) (bool, error) {
-				e, err := decodeExtent(number(k, 1), b)
+			_ = c.v.Rows.Scan(row.Key1(row.KindExtent, uint64(f.body)), row.After(row.KindExtent, uint64(f.body)), func(k, b []byte) (bool, error) {
+				e, err := row.DecodeExtent(row.Number(k, 1), b)
 				if err == nil {
 					c.extent(f, e)
 				}
@@ -426,7 +429,7 @@ func (c *checker) readExtents() {
 	})
 }
 
-func (c *checker) extent(f *facts, e dfs.Extent) {
+func (c *checker) extent(f *Facts, e dfs.Extent) {
 	if e.Off < f.end {
 		c.ino(f.ino, "extents overlap at offset %d", e.Off)
 	}
@@ -438,9 +441,9 @@ func (c *checker) extent(f *facts, e dfs.Extent) {
 func (c *checker) owner(body uint64) dfs.Ino {
 	if c.bodies == nil {
 		c.bodies = map[uint64]dfs.Ino{}
-		c.eachInode(func(in *inode) {
-			if in.body != 0 {
-				c.bodies[uint64(in.body)] = in.Ino
+		c.eachInode(func(in *row.Inode) {
+			if in.Body != 0 {
+				c.bodies[uint64(in.Body)] = in.Ino
 			}
 		})
 	}
@@ -448,10 +451,10 @@ func (c *checker) owner(body uint64) dfs.Ino {
 }
 
 // eachInode calls fn for all inodes that can be read. The part with the inode reports the rest.
-func (c *checker) eachInode(fn func(in *inode)) {
-	err := c.v.r.Scan(key0(kindInode), key0(kindInode+1), func(k, b []byte) (bool, error) {
+func (c *checker) eachInode(fn func(in *row.Inode)) {
+	err := c.v.Rows.Scan(row.Key0(row.KindInode), row.Key0(row.KindInode+1), func(k, b []byte) (bool, error) {
 		if len(k) == 9 {
-			if in, err := decodeInode(dfs.Ino(number(k, 0)), b); err == nil {
+			if in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b); err == nil {
 				fn(in)
 			}
 		}
@@ -465,30 +468,30 @@ func (c *checker) eachInode(fn func(in *inode)) {
 // sumUp counts all inodes.
 func (c *checker) sumUp() {
 	c.bodies = map[uint64]dfs.Ino{}
-	c.eachInode(func(in *inode) {
-		if c.sum.files++; in.trashed != 0 {
+	c.eachInode(func(in *row.Inode) {
+		if c.sum.Files++; in.Trashed != 0 {
 			c.trashed++
 		}
-		if in.held {
+		if in.Held {
 			c.held++
 		}
-		c.sum.bytes += int64(in.Alloc)
-		if in.body == 0 {
+		c.sum.Bytes += int64(in.Alloc)
+		if in.Body == 0 {
 			return
 		}
-		if other, ok := c.bodies[uint64(in.body)]; ok {
+		if other, ok := c.bodies[uint64(in.Body)]; ok {
 			c.ino(in.Ino, "has the same body as inode %d", other)
 		}
-		c.bodies[uint64(in.body)] = in.Ino
+		c.bodies[uint64(in.Body)] = in.Ino
 	})
 	for body, ino := range c.bodies {
-		if other, err := c.v.inode(dfs.Ino(body)); err == nil && other != nil && other.body == 0 {
+		if other, err := c.v.InodeRow(dfs.Ino(body)); err == nil && other != nil && other.Body == 0 {
 			c.ino(max(ino, other.Ino), "has the same body as inode %d", min(ino, other.Ino))
 		}
 	}
-	c.each(kindOrphan, 1, func(_, _ []byte) error { c.sum.orphans++; return nil })
-	c.each(kindExtent, 2, func(k, b []byte) error {
-		if e, err := decodeExtent(number(k, 1), b); err == nil { // else its part has reported it
+	c.each(row.KindOrphan, 1, func(_, _ []byte) error { c.sum.Orphans++; return nil })
+	c.each(row.KindExtent, 2, func(k, b []byte) error {
+		if e, err := row.DecodeExtent(row.Number(k, 1), b); err == nil { // else its part has reported it
 			c.live[e.Chunk] += uint64(e.Len)
 		}
 		return nil
@@ -496,16 +499,16 @@ func (c *checker) sumUp() {
 }
 
 func (c *checker) readXattrs() {
-	c.ours(kindXattr, 1, func(k, b []byte) error {
-		ino := dfs.Ino(number(k, 0))
-		if _, err := decodeXattr(b); err != nil {
+	c.ours(row.KindXattr, 1, func(k, b []byte) error {
+		ino := dfs.Ino(row.Number(k, 0))
+		if _, err := row.DecodeXattr(b); err != nil {
 			return err
 		}
 		if f := c.inodes.get(ino); f == nil {
 			c.ino(ino, "has xattr %q and no row", k[9:])
 		} else {
 			f.xattrs += uint32(len(k) - 9 + 1)
-			f.wants |= xattrFlag(string(k[9:]))
+			f.wants |= meta.XattrFlag(string(k[9:]))
 		}
 		return nil
 	})
@@ -525,7 +528,7 @@ func (c *checker) judgeInodes() {
 	c.inodes.each(c.judgeInode)
 }
 
-func (c *checker) judgeInode(f *facts) {
+func (c *checker) judgeInode(f *Facts) {
 	links := f.names
 	if f.is(dfs.TypeDir) {
 		if f.size != uint64(f.entries) {
@@ -572,8 +575,8 @@ func (c *checker) judgeInode(f *facts) {
 const belowMax = 1 << 20
 
 // reaches walks up to a folder that is known to be below the root.
-func (c *checker) reaches(f *facts) bool {
-	var ours []*facts
+func (c *checker) reaches(f *Facts) bool {
+	var ours []*Facts
 	var others []dfs.Ino
 	seen := f.ino // one folder of the way, a later one each time the length has doubled: a walk in a circle meets it
 	for at, steps := f.ino, 1; ; steps++ {
@@ -590,11 +593,11 @@ func (c *checker) reaches(f *facts) bool {
 		} else if c.below[at] {
 			break
 		} else {
-			in, err := c.v.inode(at)
+			in, err := c.v.InodeRow(at)
 			if err != nil || in == nil {
 				return false
 			}
-			others, parent = append(others, at), in.parent
+			others, parent = append(others, at), in.Parent
 		}
 		if at = parent; at == seen || at == 0 {
 			return false
@@ -616,39 +619,39 @@ func (c *checker) reaches(f *facts) bool {
 }
 
 func (c *checker) readSessions() {
-	cnt, err := c.v.counters()
+	cnt, err := c.v.CountersRow()
 	if err != nil {
 		c.other("%v", err)
 	}
-	c.each(kindSession, 1, func(k, b []byte) error {
-		s, err := decodeSession(dfs.SessionID(number(k, 0)), b)
+	c.each(row.KindSession, 1, func(k, b []byte) error {
+		s, err := row.DecodeSession(dfs.SessionID(row.Number(k, 0)), b)
 		if err != nil {
 			return err
 		}
 		c.sessions[s.ID] = s
-		if uint64(s.ID) >= cnt.nextSession {
+		if uint64(s.ID) >= cnt.NextSession {
 			c.other("session %s is of the future", s.ID)
 		}
-		if n, err := c.v.r.Get(key1(kindNonce, s.Nonce)); err != nil || n == nil {
+		if n, err := c.v.Rows.Get(row.Key1(row.KindNonce, s.Nonce)); err != nil || n == nil {
 			c.other("session %s has no nonce row (%v)", s.ID, err)
 		}
 		return nil
 	})
-	if uint64(len(c.sessions)) != cnt.sessions {
-		c.other("%d sessions, counted as %d", len(c.sessions), cnt.sessions)
+	if uint64(len(c.sessions)) != cnt.Sessions {
+		c.other("%d sessions, counted as %d", len(c.sessions), cnt.Sessions)
 	}
-	c.each(kindNonce, 1, func(k, b []byte) error {
-		id, err := decodeNumber("nonce", b)
-		if s := c.sessions[dfs.SessionID(id)]; err == nil && (s == nil || s.Nonce != number(k, 0)) {
-			c.other("nonce %x leads to session %x, which has another or is gone", number(k, 0), id)
+	c.each(row.KindNonce, 1, func(k, b []byte) error {
+		id, err := row.DecodeNumber("nonce", b)
+		if s := c.sessions[dfs.SessionID(id)]; err == nil && (s == nil || s.Nonce != row.Number(k, 0)) {
+			c.other("nonce %x leads to session %x, which has another or is gone", row.Number(k, 0), id)
 		}
 		return err
 	})
-	var inodes, chunks []Range
-	tallies := make(map[dfs.SessionID]*tally)
-	c.each(kindTally, 1, func(k, b []byte) error {
-		id := dfs.SessionID(number(k, 0))
-		t, err := decodeTally(b)
+	var inodes, chunks []meta.Range
+	tallies := make(map[dfs.SessionID]*row.Tally)
+	c.each(row.KindTally, 1, func(k, b []byte) error {
+		id := dfs.SessionID(row.Number(k, 0))
+		t, err := row.DecodeTally(b)
 		if err != nil {
 			return err
 		}
@@ -656,27 +659,27 @@ func (c *checker) readSessions() {
 			c.other("tally of session %s, which is gone", id)
 		}
 		tallies[id] = t
-		inodes, chunks = append(inodes, t.inodes...), append(chunks, t.chunks...)
+		inodes, chunks = append(inodes, t.Inodes...), append(chunks, t.Chunks...)
 		return nil
 	})
-	c.disjoint("inode numbers", inodes, cnt.nextIno)
-	c.disjoint("chunk numbers", chunks, cnt.nextChunk)
+	c.disjoint("inode numbers", inodes, cnt.NextIno)
+	c.disjoint("chunk numbers", chunks, cnt.NextChunk)
 	if len(tallies) != len(c.sessions) {
 		c.other("%d sessions have %d tallies", len(c.sessions), len(tallies))
 	}
-	c.each(kindReply, 2, func(k, b []byte) error {
-		id, seq := dfs.SessionID(number(k, 0)), number(k, 1)
-		if t := tallies[id]; t == nil || seq < t.acked || seq > t.last {
+	c.each(row.KindReply, 2, func(k, b []byte) error {
+		id, seq := dfs.SessionID(row.Number(k, 0)), row.Number(k, 1)
+		if t := tallies[id]; t == nil || seq < t.Acked || seq > t.Last {
 			c.other("answer %d of session %s, which is gone, has it, or is not there yet", seq, id)
 		}
-		_, err := decodeReply(b)
+		_, err := row.DecodeReply(b)
 		return err
 	})
 }
 
 // disjoint reports ranges that overlap, or that were not granted yet.
-func (c *checker) disjoint(what string, list []Range, next uint64) {
-	slices.SortFunc(list, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
+func (c *checker) disjoint(what string, list []meta.Range, next uint64) {
+	slices.SortFunc(list, func(a, b meta.Range) int { return cmp.Compare(a.From, b.From) })
 	for i, r := range list {
 		if r.To <= r.From || r.To > next || i > 0 && list[i-1].To > r.From {
 			c.other("%s %d to %d are granted twice, or not yet (the next is %d)", what, r.From, r.To, next)
@@ -685,51 +688,51 @@ func (c *checker) disjoint(what string, list []Range, next uint64) {
 }
 
 func (c *checker) readChunks() {
-	cl, err := c.v.cluster()
+	cl, err := c.v.ClusterRow()
 	if err != nil {
 		c.other("%v", err)
 		return
 	}
-	granted, err := c.v.granted()
+	granted, err := c.v.Granted()
 	if err != nil {
 		c.other("%v", err)
 	}
-	counted, err := c.v.splitCounted()
+	counted, err := c.v.SplitCounted()
 	if err != nil {
 		c.other("%v", err)
 	}
-	c.each(kindChunk, 1, func(k, b []byte) error {
-		id := dfs.ChunkID(number(k, 0))
-		ch, err := decodeChunk(b)
+	c.each(row.KindChunk, 1, func(k, b []byte) error {
+		id := dfs.ChunkID(row.Number(k, 0))
+		ch, err := row.DecodeChunk(b)
 		if err != nil {
 			return err
 		}
 		c.chunks[id] = ch
-		c.sum.records++
-		c.groups[id.PG(cl.buckets)]++
-		if half, is := newHalf(id, cl.buckets); is && id <= counted {
+		c.sum.Records++
+		c.groups[id.PG(cl.Buckets)]++
+		if half, is := meta.NewHalf(id, cl.Buckets); is && id <= counted {
 			c.groups[half]++
 		}
-		if !id.Layout().Valid() || contains(granted, id.Seq()) {
+		if !id.Layout().Valid() || meta.Contains(granted, id.Seq()) {
 			c.chunk(id, "has a record, and its number may still be used")
 		}
-		if ch.live != c.live[id] {
-			c.chunk(id, "live is %d, extents have %d bytes", ch.live, c.live[id])
+		if ch.Live != c.live[id] {
+			c.chunk(id, "live is %d, extents have %d bytes", ch.Live, c.live[id])
 		}
 		delete(c.live, id)
-		if !ch.sealed && c.sessions[ch.owner] == nil {
-			c.chunk(id, "is not sealed, its session %s is gone", ch.owner)
+		if !ch.Sealed && c.sessions[ch.Owner] == nil {
+			c.chunk(id, "is not sealed, its session %s is gone", ch.Owner)
 		}
 		return nil
 	})
 	for id := range c.live {
 		c.chunk(id, "has extents and no record")
 	}
-	c.listed(kindDroppable, 0, func(ch *chunk, _ uint64) bool { return ch.droppable })
-	c.listed(kindUnsealed, 1, func(ch *chunk, owner uint64) bool { return ch.unsealed && uint64(ch.owner) == owner })
-	c.each(kindGroup, 1, func(k, b []byte) error {
-		pg := dfs.PG(number(k, 0))
-		n, err := decodeNumber("group", b)
+	c.listed(row.KindDroppable, 0, func(ch *row.ChunkState, _ uint64) bool { return ch.Droppable })
+	c.listed(row.KindUnsealed, 1, func(ch *row.ChunkState, owner uint64) bool { return ch.Unsealed && uint64(ch.Owner) == owner })
+	c.each(row.KindGroup, 1, func(k, b []byte) error {
+		pg := dfs.PG(row.Number(k, 0))
+		n, err := row.DecodeNumber("group", b)
 		if n != c.groups[pg] || n == 0 {
 			c.other("group %s has %d chunks, counted as %d", pg, c.groups[pg], n)
 		}
@@ -742,18 +745,18 @@ func (c *checker) readChunks() {
 }
 
 // listed compares the rows that list chunks with the records of the chunks.
-func (c *checker) listed(kind byte, i int, is func(ch *chunk, first uint64) bool) {
+func (c *checker) listed(kind byte, i int, is func(ch *row.ChunkState, first uint64) bool) {
 	seen := make(map[dfs.ChunkID]bool)
 	c.each(kind, i+1, func(k, _ []byte) error {
-		id := dfs.ChunkID(number(k, i))
+		id := dfs.ChunkID(row.Number(k, i))
 		seen[id] = true
-		if ch := c.chunks[id]; ch == nil || !is(ch, number(k, 0)) {
+		if ch := c.chunks[id]; ch == nil || !is(ch, row.Number(k, 0)) {
 			c.chunk(id, "is wrongly listed under %c", kind)
 		}
 		return nil
 	})
 	for id, ch := range c.chunks {
-		if is(ch, uint64(ch.owner)) && !seen[id] {
+		if is(ch, uint64(ch.Owner)) && !seen[id] {
 			c.chunk(id, "is not listed under %c", kind)
 		}
 	}
@@ -778,12 +781,12 @@ func (c *checker) readMap() {
 	if _, err := c.v.Masters(); err != nil {
 		c.other("%v", err)
 	}
-	c.each(kindJob, 1, func(k, b []byte) error {
-		_, err := decodeJob(number(k, 0), b)
+	c.each(row.KindJob, 1, func(k, b []byte) error {
+		_, err := row.DecodeJob(row.Number(k, 0), b)
 		return err
 	})
-	c.each(kindEntry, 2, func(k, b []byte) error {
-		_, err := decodeEntry(k, b)
+	c.each(row.KindEntry, 2, func(k, b []byte) error {
+		_, err := row.DecodeEntry(k, b)
 		return err
 	})
 }
@@ -794,7 +797,7 @@ func (c *checker) judgeCounters() {
 		c.other("%v", err)
 		return
 	}
-	got := counts{files: int64(cnt.Inodes), orphans: int64(cnt.Orphans), records: int64(cnt.Chunks), bytes: int64(cnt.Bytes)}
+	got := row.Counts{Files: int64(cnt.Inodes), Orphans: int64(cnt.Orphans), Records: int64(cnt.Chunks), Bytes: int64(cnt.Bytes)}
 	if got != c.sum {
 		c.other("counters say %+v, there are %+v", got, c.sum)
 	}

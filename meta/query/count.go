@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/leftout"
+	"dfs/meta/row"
 )
 
 // This file counts the use from before a quota began.
@@ -24,23 +26,23 @@ const linkedPaths = 10
 
 // Count is what finishes new quotas.
 type Count struct {
-	Ops    []*CountQuota // in the order in which the state must get them
-	Linked map[QuotaID]Linked
-	Inner  []QuotaID // of the areas within the folders
+	Ops    []*meta.CountQuota // in the order in which the state must get them
+	Linked map[meta.QuotaID]Linked
+	Inner  []meta.QuotaID // of the areas within the folders
 }
 
 // LinkedIn finds the files in the tree of a folder that have hard links outside of it, or that another area has. It stops
 // when stop fails.
-func (v View) LinkedIn(folder dfs.Ino, stop func() error) (Linked, error) {
-	top, err := v.stale(folder)
+func LinkedIn(v meta.View, folder dfs.Ino, stop func() error) (Linked, error) {
+	top, err := v.ExistingInode(folder)
 	if err != nil {
 		return Linked{}, err
 	}
 	t := treeCount{v: v, area: top.Area, stop: stop, files: map[dfs.Ino]*linkedFile{}}
-	if a, err := v.area(top.Area); err != nil {
+	if a, err := v.AreaRow(top.Area); err != nil {
 		return Linked{}, err
-	} else if a != nil && a.open { // its files have either number
-		t.area = a.above
+	} else if a != nil && a.Open { // its files have either number
+		t.area = a.Above
 	}
 	err = t.walk(folder, false)
 	return t.linked(), err
@@ -48,23 +50,23 @@ func (v View) LinkedIn(folder dfs.Ino, stop func() error) (Linked, error) {
 
 // StraysOf finds the names outside of an area that lead to its files, with their paths from the root. It reads the whole
 // file system, unless the area began without any hard link.
-func (v View) StraysOf(folder dfs.Ino, stop func() error) (Linked, error) {
-	a, areaErr := v.area(folder)
-	top, err := v.stale(dfs.RootIno)
-	if err = cmp.Or(err, areaErr); err != nil || a == nil || a.whole {
+func StraysOf(v meta.View, folder dfs.Ino, stop func() error) (Linked, error) {
+	a, areaErr := v.AreaRow(folder)
+	top, err := v.ExistingInode(dfs.RootIno)
+	if err = cmp.Or(err, areaErr); err != nil || a == nil || a.Whole {
 		return Linked{}, err
 	}
 	var strays leftout.Names
-	err = v.walk(&walked{inode: top}, func(dir *walked, name string, in *inode) (*walked, error) {
+	err = v.WalkTree(&meta.Walked{Inode: top}, func(dir *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
 		if in.IsDir() && in.Ino != folder {
-			return &walked{inode: in, up: dir, name: name}, stop()
+			return &meta.Walked{Inode: in, Up: dir, Name: name}, stop()
 		}
 		if in.IsDir() || in.Area == dir.Area {
 			return nil, nil
 		}
 		inside, err := v.Inside(folder, &in.Attr)
 		if inside {
-			strays.Add("/" + dir.path(name))
+			strays.Add("/" + dir.Path(name))
 		}
 		return nil, err
 	})
@@ -72,7 +74,7 @@ func (v View) StraysOf(folder dfs.Ino, stop func() error) (Linked, error) {
 }
 
 // Uncounted lists the quotas that are not counted yet.
-func (v View) Uncounted() (ids []QuotaID, err error) {
+func Uncounted(v meta.View) (ids []meta.QuotaID, err error) {
 	list, err := v.Quotas()
 	for _, q := range list {
 		if !q.Counted && !q.Inherits {
@@ -82,11 +84,11 @@ func (v View) Uncounted() (ids []QuotaID, err error) {
 	return ids, err
 }
 
-// Count counts those of some quotas that are new, until stop fails. For a folder it reads only that tree, unless a file of
+// CountUse counts those of some quotas that are new, until stop fails. For a folder it reads only that tree, unless a file of
 // the area may have no name there. whole has areas of which the caller knows that none does.
-func (v View) Count(ids []QuotaID, whole func(area dfs.Ino) bool, stop func() error) (c Count, err error) {
-	c.Linked = map[QuotaID]Linked{}
-	var all growth
+func CountUse(v meta.View, ids []meta.QuotaID, whole func(area dfs.Ino) bool, stop func() error) (c Count, err error) {
+	c.Linked = map[meta.QuotaID]Linked{}
+	var all meta.Growth
 	for _, id := range ids {
 		q, err := v.Quota(id)
 		if err != nil {
@@ -95,81 +97,81 @@ func (v View) Count(ids []QuotaID, whole func(area dfs.Ino) bool, stop func() er
 		if q == nil || q.Counted {
 			continue
 		}
-		if folder := dfs.Ino(id.Number); id.Kind == FolderQuota && folder != dfs.RootIno {
+		if folder := dfs.Ino(id.Number); id.Kind == meta.FolderQuota && folder != dfs.RootIno {
 			t := treeCount{v: v, area: folder, stop: stop, files: map[dfs.Ino]*linkedFile{}}
-			a, err := v.area(folder)
+			a, err := v.AreaRow(folder)
 			if err = cmp.Or(err, t.run()); err != nil {
 				return c, err
 			}
 			c.Inner = append(c.Inner, t.inner...)
-			if c.Linked[id] = t.linked(); (a != nil && a.whole || whole(folder)) && !t.unsure {
-				c.Ops = append(c.Ops, q.count(t.use))
+			if c.Linked[id] = t.linked(); (a != nil && a.Whole || whole(folder)) && !t.unsure {
+				c.Ops = append(c.Ops, countCommand(q, t.use))
 				continue
 			}
 		}
 		if all == nil {
-			if all, err = v.sumUse(stop); err != nil {
+			if all, err = sumUse(v, stop); err != nil {
 				return c, err
 			}
 		}
 		if id.IsDefault() {
-			heirs, err := v.countHeirs(id.Kind, all)
+			heirs, err := countHeirs(v, id.Kind, all)
 			if c.Ops = append(c.Ops, heirs...); err != nil {
 				return c, err
 			}
 		}
-		c.Ops = append(c.Ops, q.count(all[id]))
+		c.Ops = append(c.Ops, countCommand(q, all[id]))
 	}
 	return c, nil
 }
 
-func (q *Quota) count(now dfs.Use) *CountQuota {
-	return &CountQuota{ID: q.ID, Since: q.Since, Before: now.Minus(q.Used)}
+func countCommand(q *meta.Quota, now dfs.Use) *meta.CountQuota {
+	return &meta.CountQuota{ID: q.ID, Since: q.Since, Before: now.Minus(q.Used)}
 }
 
 // countHeirs counts all users or all groups, for their default quota.
-func (v View) countHeirs(kind QuotaKind, all growth) (ops []*CountQuota, err error) {
-	rows, err := v.quotasIn(key1(kindQuota, uint64(kind)), QuotaID{kind, Everybody}.key())
+func countHeirs(v meta.View, kind meta.QuotaKind, all meta.Growth) (ops []*meta.CountQuota, err error) {
+	rows, err := v.QuotasIn(row.Key1(row.KindQuota, uint64(kind)), meta.QuotaID{Kind: kind, Number: meta.Everybody}.Key())
 	ids := slices.Collect(maps.Keys(all))
 	for _, q := range rows {
 		ids = append(ids, q.ID)
 	}
-	slices.SortFunc(ids, QuotaID.compare)
+	slices.SortFunc(ids, meta.QuotaID.Compare)
 	for _, id := range slices.Compact(ids) {
 		if id.Kind != kind || err != nil {
 			continue
 		}
-		var q *Quota
+		var q *meta.Quota
 		if q, err = v.Quota(id); q != nil && !q.Counted {
-			ops = append(ops, q.count(all[id]))
+			ops = append(ops, countCommand(q, all[id]))
 		}
 	}
 	return ops, err
 }
 
 // sumUse sums up all inodes for the quotas that they may count for. It stops when stop fails.
-func (v View) sumUse(stop func() error) (growth, error) {
+func sumUse(v meta.View, stop func() error) (meta.Growth, error) {
 	accounts := map[dfs.Account]dfs.Use{}
-	err := v.r.Scan(key0(kindInode), key0(kindInode+1), func(k, b []byte) (bool, error) {
-		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
-		c := in.charge()
-		accounts[c.account] = accounts[c.account].Plus(c.use)
+	err := v.Rows.Scan(row.Key0(row.KindInode), row.Key0(row.KindInode+1), func(k, b []byte) (bool, error) {
+		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b)
+		c := in.Charge()
+		accounts[c.Account] = accounts[c.Account].Plus(c.Use)
 		return true, cmp.Or(err, stop())
 	})
-	sums := growth{}
+	sums := meta.Growth{}
 	for account, use := range accounts {
-		err = cmp.Or(err, sums.move(v, charge{}, charge{account, use}))
+		err = cmp.Or(err, sums.Move(v, row.Charge{}, row.Charge{Account: account, Use: use}))
 	}
 	return sums, err
 }
 
 // treeCount sums up the inodes of an area: those in its tree, and those without a name.
 type treeCount struct {
-	v      View
+	v      meta.View
 	area   dfs.Ino
 	stop   func() error
 	use    dfs.Use
-	inner  []QuotaID
+	inner  []meta.QuotaID
 	unsure bool                    // a clone or a removal has a tree without a name in the area, whose rows may be incomplete
 	files  map[dfs.Ino]*linkedFile // with names that the walk has not met yet, or of another area
 }
@@ -182,7 +184,7 @@ type linkedFile struct {
 
 func (t *treeCount) run() error {
 	nameless := func(k, _ []byte) (bool, error) {
-		ino := dfs.Ino(number(k, 0))
+		ino := dfs.Ino(row.Number(k, 0))
 		if ino == t.area {
 			return true, nil
 		}
@@ -195,7 +197,7 @@ func (t *treeCount) run() error {
 			t.unsure, err = t.v.Inside(t.area, &dfs.Attr{Area: cmp.Or(top.Area, j.Area)})
 		}
 	}
-	return cmp.Or(err, t.walk(t.area, false), t.v.r.Scan(key0(kindOrphan), key0(kindOrphan+1), nameless), t.v.r.Scan(key0(kindHeld), key0(kindHeld+1), nameless))
+	return cmp.Or(err, t.walk(t.area, false), t.v.Rows.Scan(row.Key0(row.KindOrphan), row.Key0(row.KindOrphan+1), nameless), t.v.Rows.Scan(row.Key0(row.KindHeld), row.Key0(row.KindHeld+1), nameless))
 }
 
 // walk adds an inode, and all below it. With ifInside it leaves out one of another area.
@@ -207,7 +209,7 @@ func (t *treeCount) walk(top dfs.Ino, ifInside bool) error {
 	for todo := []place{{ino: top}}; len(todo) > 0; {
 		at := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
-		in, err := t.v.stale(at.ino)
+		in, err := t.v.ExistingInode(at.ino)
 		if err != nil {
 			return err
 		}
@@ -218,10 +220,10 @@ func (t *treeCount) walk(top dfs.Ino, ifInside bool) error {
 		if t.add(in, at.path, inside); !in.IsDir() || in.Size == 0 {
 			continue
 		}
-		err = t.v.r.Scan(key1(kindDentry, uint64(in.Ino)), after(kindDentry, uint64(in.Ino)), func(_, b []byte) (bool, error) {
-			names, err := decodeDentries(b)
+		err = t.v.Rows.Scan(row.Key1(row.KindDentry, uint64(in.Ino)), row.After(row.KindDentry, uint64(in.Ino)), func(_, b []byte) (bool, error) {
+			names, err := row.DecodeDentries(b)
 			for _, e := range names {
-				todo = append(todo, place{e.ino, path.Join(at.path[:min(len(at.path), dfs.PathMax)], e.name)})
+				todo = append(todo, place{e.Ino, path.Join(at.path[:min(len(at.path), dfs.PathMax)], e.Name)})
 			}
 			return true, err
 		})
@@ -232,13 +234,13 @@ func (t *treeCount) walk(top dfs.Ino, ifInside bool) error {
 	return nil
 }
 
-func (t *treeCount) add(in *inode, path string, inside bool) {
+func (t *treeCount) add(in *row.Inode, path string, inside bool) {
 	f := t.files[in.Ino]
 	if f == nil && inside {
-		t.use = t.use.Plus(in.charge().use)
+		t.use = t.use.Plus(in.Charge().Use)
 	}
 	if in.Area == in.Ino && in.Ino != t.area {
-		t.inner = append(t.inner, QuotaID{FolderQuota, uint64(in.Ino)})
+		t.inner = append(t.inner, meta.QuotaID{Kind: meta.FolderQuota, Number: uint64(in.Ino)})
 	}
 	if in.IsDir() || in.Nlink <= 1 && inside {
 		return

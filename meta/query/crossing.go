@@ -1,26 +1,30 @@
-package meta
+package query
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+)
 
 // MayHaveCrossings reports whether some area had hard links when it began. Without one, no link crosses a border.
-func (v View) MayHaveCrossings() (may bool, err error) {
-	err = v.r.Scan(key0(kindArea), key0(kindArea+1), func(_, b []byte) (bool, error) {
-		a, err := decodeArea(b)
-		may = !a.whole
+func MayHaveCrossings(v meta.View) (may bool, err error) {
+	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(_, b []byte) (bool, error) {
+		a, err := row.DecodeArea(b)
+		may = !a.Whole
 		return !may, err
 	})
 	return may, err
 }
 
 // EachCrossing calls fn for each name whose file has another area than its folder. It reads all names, until stop fails.
-func (v View) EachCrossing(stop func() error, fn func(ofName, ofFile dfs.Ino) error) error {
-	top, err := v.stale(dfs.RootIno)
+func EachCrossing(v meta.View, stop func() error, fn func(ofName, ofFile dfs.Ino) error) error {
+	top, err := v.ExistingInode(dfs.RootIno)
 	if err != nil {
 		return err
 	}
-	return v.walk(&walked{inode: top}, func(dir *walked, _ string, in *inode) (*walked, error) {
+	return v.WalkTree(&meta.Walked{Inode: top}, func(dir *meta.Walked, _ string, in *row.Inode) (*meta.Walked, error) {
 		if in.IsDir() {
-			return &walked{inode: in}, stop()
+			return &meta.Walked{Inode: in}, stop()
 		} else if in.Area == dir.Area {
 			return nil, nil
 		}
@@ -29,8 +33,8 @@ func (v View) EachCrossing(stop func() error, fn func(ofName, ofFile dfs.Ino) er
 }
 
 // SchedulesBetween lists the own schedules of an area and of those above it, as far as these do not contain another area.
-func (v View) SchedulesBetween(area, other dfs.Ino) (list []AreaSchedule, err error) {
-	err = v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+func SchedulesBetween(v meta.View, area, other dfs.Ino) (list []meta.AreaSchedule, err error) {
+	err = v.EachAbove(area, func(at dfs.Ino) (bool, error) {
 		if both, err := v.Inside(at, &dfs.Attr{Area: other}); err != nil || both {
 			return false, err
 		}

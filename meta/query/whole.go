@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -6,22 +6,24 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/leftout"
+	"dfs/meta/row"
 )
 
 // This file finds out what a job has left out. It reads other rows than the job's own walk, so that one mistake cannot
 // make both agree.
 
 // eachAbsent calls fn for the names in a folder of a snapshot that lead to no inode: they are purged, or left out.
-func (v View) eachAbsent(dir dfs.Ino, fn func(e dentry, purged bool) error) error {
-	return v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
-		list, err := decodeDentries(b)
+func eachAbsent(v meta.View, dir dfs.Ino, fn func(e row.Dentry, purged bool) error) error {
+	return v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
+		list, err := row.DecodeDentries(b)
 		for _, e := range list {
-			if err != nil || !v.purged(e.ino) {
+			if err != nil || !v.Purged(e.Ino) {
 				continue
 			}
-			if err = v.whyAbsent(e); isVerdict(err) {
-				err = fn(e, !errors.Is(err, ErrLeftOut))
+			if err = v.WhyAbsent(e); meta.IsVerdict(err) {
+				err = fn(e, !errors.Is(err, meta.ErrLeftOut))
 			}
 		}
 		return true, err
@@ -30,21 +32,21 @@ func (v View) eachAbsent(dir dfs.Ino, fn func(e dentry, purged bool) error) erro
 
 // explainMissing names the entries that the folders of a clone's source count, and that the walk has not met. A purged file
 // is no part of a snapshot that the user has named, but the present has it.
-func (v View) explainMissing(j *TreeJob, top *walked, missing uint64) error {
+func explainMissing(v meta.View, j *meta.TreeJob, top *meta.Walked, missing uint64) error {
 	var lacks leftout.Names
-	search := func(dir *walked) error {
-		return v.eachAbsent(dir.Ino, func(e dentry, purged bool) error {
+	search := func(dir *meta.Walked) error {
+		return eachAbsent(v, dir.Ino, func(e row.Dentry, purged bool) error {
 			if missing--; !purged || !j.Source.IsHidden() {
-				lacks.Add(dir.path(e.name))
+				lacks.Add(dir.Path(e.Name))
 			}
 			return nil
 		})
 	}
-	err := cmp.Or(search(top), v.walk(top, func(up *walked, name string, in *inode) (*walked, error) {
+	err := cmp.Or(search(top), v.WalkTree(top, func(up *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
 		if !in.IsDir() {
 			return nil, nil
 		}
-		dir := &walked{inode: in, up: up, name: name}
+		dir := &meta.Walked{Inode: in, Up: up, Name: name}
 		return dir, search(dir)
 	}))
 	switch {
@@ -59,22 +61,22 @@ func (v View) explainMissing(j *TreeJob, top *walked, missing uint64) error {
 }
 
 // CheckClone counts the rows that a clone has got, and fails with EIO unless they are those of its plan.
-func (v View) CheckClone(j *TreeJob, names uint64) error {
+func CheckClone(v meta.View, j *meta.TreeJob, names uint64) error {
 	var has dfs.Use
 	var entries uint64
 	own := j.Inodes()
 	scan := func(kind byte, fn func(k, b []byte) (bool, error)) error {
-		return v.r.Scan(key1(kind, own.From), key1(kind, own.To), fn)
+		return v.Rows.Scan(row.Key1(kind, own.From), row.Key1(kind, own.To), fn)
 	}
-	err := cmp.Or(scan(kindInode, func(_, _ []byte) (bool, error) {
+	err := cmp.Or(scan(row.KindInode, func(_, _ []byte) (bool, error) {
 		has.Files++
 		return true, nil
-	}), scan(kindDentry, func(_, b []byte) (bool, error) {
-		list, err := decodeDentries(b)
+	}), scan(row.KindDentry, func(_, b []byte) (bool, error) {
+		list, err := row.DecodeDentries(b)
 		entries += uint64(len(list))
 		return true, err
-	}), scan(kindExtent, func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
+	}), scan(row.KindExtent, func(k, b []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
 		has.Bytes += int64(e.Len)
 		return true, err
 	}))
@@ -86,7 +88,7 @@ func (v View) CheckClone(j *TreeJob, names uint64) error {
 
 // missed reports whether a restore cannot make a name as it was. A purged file, and a folder with a schedule of its own
 // that is still in its place, are out of the snapshot because an admin wants that.
-func (d *Difference) missed(today View) bool {
+func (d *Difference) missed(today meta.View) bool {
 	if !d.LeftOut || d.purged || d.Old != nil || d.New == nil || !d.New.IsDir() {
 		return d.LeftOut && !d.purged
 	}
@@ -96,7 +98,7 @@ func (d *Difference) missed(today View) bool {
 
 // CheckRestore compares a target with its snapshot after a restore, and fails with a *leftout.Names. What has changed since the
 // restore began may be the work of programs, so it only has to exist, and to have the old size if it has the old mtime.
-func (v View) CheckRestore(snapshot uint64, at Target, began dfs.Time, stop func() error) error {
+func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, stop func() error) error {
 	old, oldErr := v.Then(snapshot, at)
 	now, err := v.Walk(dfs.RootIno, at.Path())
 	if err = cmp.Or(oldErr, err); err != nil {

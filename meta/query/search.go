@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // No row leads from a chunk to its files, or from a file to its names. So a search reads all rows of one kind, in parts.
@@ -14,9 +16,9 @@ import (
 
 // The searches. Each begins at the place that has only this byte.
 const (
-	SearchBodies = kindExtent // of chunks, also in snapshots
-	SearchFiles  = kindInode  // of bodies that are Shed
-	SearchPaths  = kindDentry // of inodes
+	SearchBodies = row.KindExtent // of chunks, also in snapshots
+	SearchFiles  = row.KindInode  // of bodies that are Shed
+	SearchPaths  = row.KindDentry // of inodes
 )
 
 // hitsMax ends a part early, so that its hits fit in a message.
@@ -31,28 +33,28 @@ type Hit struct {
 }
 
 // Search reads up to so many rows from a place on. next is the place of the next part; nil at the end.
-func (v View) Search(place []byte, wanted []uint64, rows int) (hits []Hit, next []byte, err error) {
+func Search(v meta.View, place []byte, wanted []uint64, rows int) (hits []Hit, next []byte, err error) {
 	s := &search{wanted: map[uint64]bool{}, hits: map[Hit]bool{}}
 	for _, n := range wanted {
 		s.wanted[n] = true
 	}
 	var end []byte
-	switch old := oldBound(key0(kindExtent)); {
+	switch old := meta.OldBound(row.Key0(row.KindExtent)); {
 	case bytes.HasPrefix(place, old):
-		end = oldBound(key0(kindExtent + 1))
-	case bytes.HasPrefix(place, key0(SearchBodies)):
-		end, next = key0(kindExtent+1), old
-	case bytes.HasPrefix(place, key0(SearchFiles)), bytes.HasPrefix(place, key0(SearchPaths)):
-		end = key0(place[0] + 1)
+		end = meta.OldBound(row.Key0(row.KindExtent + 1))
+	case bytes.HasPrefix(place, row.Key0(SearchBodies)):
+		end, next = row.Key0(row.KindExtent+1), old
+	case bytes.HasPrefix(place, row.Key0(SearchFiles)), bytes.HasPrefix(place, row.Key0(SearchPaths)):
+		end = row.Key0(place[0] + 1)
 	default:
 		return nil, nil, dfs.EINVAL
 	}
-	err = v.r.Scan(place, end, func(k, row []byte) (bool, error) {
+	err = v.Rows.Scan(place, end, func(k, stored []byte) (bool, error) {
 		if rows--; rows < 0 || len(s.hits) >= hitsMax {
 			next = bytes.Clone(k)
 			return false, nil
 		}
-		return true, s.read(bytes.TrimPrefix(k, key0(kindOld)), row)
+		return true, s.read(bytes.TrimPrefix(k, row.Key0(row.KindOld)), stored)
 	})
 	if err != nil {
 		return nil, nil, err
@@ -73,39 +75,39 @@ func (s *search) offer(h Hit) {
 	}
 }
 
-func (s *search) read(k, row []byte) error {
-	ino := dfs.Ino(number(k, 0))
+func (s *search) read(k, stored []byte) error {
+	ino := dfs.Ino(row.Number(k, 0))
 	switch k[0] {
-	case kindExtent:
-		e, err := decodeExtent(0, row)
+	case row.KindExtent:
+		e, err := row.DecodeExtent(0, stored)
 		s.offer(Hit{Wanted: uint64(e.Chunk), Ino: ino})
 		return err
-	case kindInode:
-		in, err := decodeInode(ino, row)
-		s.offer(Hit{Wanted: uint64(in.body), Ino: ino})
+	case row.KindInode:
+		in, err := row.DecodeInode(ino, stored)
+		s.offer(Hit{Wanted: uint64(in.Body), Ino: ino})
 		return err
 	}
-	list, err := decodeDentries(row)
+	list, err := row.DecodeDentries(stored)
 	for _, e := range list {
-		s.offer(Hit{Wanted: uint64(e.ino), Ino: ino, Path: e.name})
+		s.offer(Hit{Wanted: uint64(e.Ino), Ino: ino, Path: e.Name})
 	}
 	return err
 }
 
 // finish adds what other rows say of the hits. It leaves out names in folders without a path.
-func (s *search) finish(v View) (hits []Hit, err error) {
+func (s *search) finish(v meta.View) (hits []Hit, err error) {
 	dirs := map[dfs.Ino]string{dfs.RootIno: "/"}
 	for _, h := range slices.SortedFunc(maps.Keys(s.hits), func(a, b Hit) int {
 		return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Wanted, b.Wanted), cmp.Compare(a.Path, b.Path))
 	}) {
 		if h.Path == "" {
-			in, err := v.inode(h.Ino)
+			in, err := v.InodeRow(h.Ino)
 			if err != nil {
 				return nil, err
 			}
-			h.Shed = in == nil || in.body != 0
+			h.Shed = in == nil || in.Body != 0
 			hits = append(hits, h)
-		} else if dir, err := v.dirPath(h.Ino, dirs); err != nil {
+		} else if dir, err := v.DirPath(h.Ino, dirs); err != nil {
 			return nil, err
 		} else if h.Path = dir + h.Path; dir != "" {
 			hits = append(hits, h)

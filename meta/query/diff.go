@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -8,6 +8,8 @@ import (
 	"path"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // Difference is a name that differs between two states.
@@ -29,7 +31,7 @@ const diffPage = 1024
 
 // Unchanged reports whether programs find the same at a name in two views. Only permissions and xattrs count of a folder. A
 // restored copy counts as its original: it has the same attributes, xattrs and extents.
-func Unchanged(from, to View, old, now *dfs.Attr) (bool, error) {
+func Unchanged(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 	switch {
 	case old.Ino == 0 || now.Ino == 0 || old.Mode != now.Mode || old.UID != now.UID || old.GID != now.GID || old.XattrBytes != now.XattrBytes:
 		return false, nil
@@ -43,21 +45,21 @@ func Unchanged(from, to View, old, now *dfs.Attr) (bool, error) {
 	// A quota or a conversion raises the version of an inode, and a conversion moves its bytes. Neither sets its ctime.
 	sameBytes := old.IsDir() || old.Ino == now.Ino && old.Written == now.Written && old.IsFile()
 	if !sameBytes && old.Ino == now.Ino && old.Ctime == now.Ctime {
-		cl, err := to.cluster()
+		cl, err := to.ClusterRow()
 		if err != nil {
 			return false, err
 		}
-		sameBytes = cl.level < writtenLevel
+		sameBytes = cl.Level < meta.WrittenLevel
 	}
-	a, errA := from.fingerprint(old.Ino, !sameBytes)
-	b, errB := to.fingerprint(now.Ino, !sameBytes)
+	a, errA := fingerprint(from, old.Ino, !sameBytes)
+	b, errB := fingerprint(to, now.Ino, !sameBytes)
 	return a == b, cmp.Or(errA, errB)
 }
 
 // StillThere reports whether a file of a snapshot has a name today, and is unchanged.
-func (v View) StillThere(then View, ino dfs.Ino) (bool, error) {
-	old, oldErr := then.inode(ino)
-	now, err := v.inode(ino)
+func StillThere(v meta.View, then meta.View, ino dfs.Ino) (bool, error) {
+	old, oldErr := then.InodeRow(ino)
+	now, err := v.InodeRow(ino)
 	if old == nil || now == nil || now.Nlink == 0 {
 		return false, cmp.Or(oldErr, err)
 	}
@@ -65,27 +67,27 @@ func (v View) StillThere(then View, ino dfs.Ino) (bool, error) {
 }
 
 // fingerprint hashes the target and the xattrs of an inode, and with extents those too.
-func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err error) {
-	in, err := v.stale(ino)
+func fingerprint(v meta.View, ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err error) {
+	in, err := v.ExistingInode(ino)
 	if err != nil {
 		return sum, err
 	}
 	h := sha256.New()
-	fmt.Fprintf(h, "%q", in.target)
+	fmt.Fprintf(h, "%q", in.Target)
 	var run dfs.Extent // a move joins the rows of a copy, and not old ones
 	for _, rows := range []struct {
 		kind   byte
 		of     uint64
 		wanted bool
-	}{{kindXattr, uint64(ino), in.XattrBytes > 0}, {kindExtent, in.bodyOf(), extents}} {
+	}{{row.KindXattr, uint64(ino), in.XattrBytes > 0}, {row.KindExtent, in.BodyOf(), extents}} {
 		if !rows.wanted {
 			continue
 		}
-		first := key1(rows.kind, rows.of)
-		err = cmp.Or(err, v.r.Scan(first, after(rows.kind, rows.of), func(k, b []byte) (bool, error) {
-			if rows.kind == kindExtent { // a copy may have the same records in other series
-				return true, eachRecord(k, b, func(_ dfs.Ino, e dfs.Extent) error {
-					if joins(run, e) {
+		first := row.Key1(rows.kind, rows.of)
+		err = cmp.Or(err, v.Rows.Scan(first, row.After(rows.kind, rows.of), func(k, b []byte) (bool, error) {
+			if rows.kind == row.KindExtent { // a copy may have the same records in other series
+				return true, meta.EachRecord(k, b, func(_ dfs.Ino, e dfs.Extent) error {
+					if meta.Joins(run, e) {
 						run.Len += e.Len
 					} else {
 						fmt.Fprint(h, run)
@@ -94,7 +96,7 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 					return nil
 				})
 			}
-			_, plain := cutBorn(b)
+			_, plain := row.CutBorn(b)
 			fmt.Fprintf(h, "%c%q%q", rows.kind, k[len(first):], plain)
 			return true, nil
 		}))
@@ -104,7 +106,7 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 }
 
 // Diff calls fn for a name if it differs between two views, and for all that differ below it, until fn fails.
-func Diff(from, to View, top Difference, fn func(Difference) error) error {
+func Diff(from, to meta.View, top Difference, fn func(Difference) error) error {
 	return Compare(from, to, top, func(d Difference, same bool) error {
 		if same {
 			return nil
@@ -114,7 +116,7 @@ func Diff(from, to View, top Difference, fn func(Difference) error) error {
 }
 
 // Compare is Diff for all names.
-func Compare(from, to View, top Difference, fn func(d Difference, same bool) error) error {
+func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
 	oldOut, oldErr := to.LeavesOut(top.Old)
 	newOut, err := from.LeavesOut(top.New)
 	if err = cmp.Or(err, oldErr); err != nil {
@@ -128,9 +130,9 @@ func Compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		same, err = Unchanged(from, to, top.Old, top.New)
 	}
 	if err == nil && same && top.folders() && top.Old.Layout != top.New.Layout {
-		var cl cluster
-		cl, err = to.cluster()
-		same = cl.level < TrustLevel // from then on, a restore brings the policy back
+		var cl row.Cluster
+		cl, err = to.ClusterRow()
+		same = cl.Level < meta.TrustLevel // from then on, a restore brings the policy back
 	}
 	if err == nil {
 		err = fn(top, same)
@@ -141,37 +143,37 @@ func Compare(from, to View, top Difference, fn func(d Difference, same bool) err
 	if top.folders() {
 		top.area = top.New.Area
 	}
-	err = from.eachEntry(top.Old, func(e *dfs.Entry) error {
-		now, err := to.entry(top.New, e.Name)
-		leftOut := errors.Is(err, ErrLeftOut)
+	err = eachEntry(from, top.Old, func(e *dfs.Entry) error {
+		now, err := entry(to, top.New, e.Name)
+		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut {
 			return err
 		}
 		return Compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, false}, fn)
 	})
-	if err == nil && from.scope != nil && top.Old != nil && top.Old.IsDir() {
-		err = from.eachAbsent(top.Old.Ino, func(e dentry, purged bool) error {
+	if err == nil && from.Scope != nil && top.Old != nil && top.Old.IsDir() {
+		err = eachAbsent(from, top.Old.Ino, func(e row.Dentry, purged bool) error {
 			if purged {
 				return nil
 			}
-			if now, err := to.entry(top.New, e.name); now != nil || err != nil && !errors.Is(err, ErrLeftOut) {
+			if now, err := entry(to, top.New, e.Name); now != nil || err != nil && !errors.Is(err, meta.ErrLeftOut) {
 				return err
 			}
-			return fn(Difference{Path: path.Join(top.Path, e.name), LeftOut: true}, true)
+			return fn(Difference{Path: path.Join(top.Path, e.Name), LeftOut: true}, true)
 		})
 	}
 	if err != nil {
 		return err
 	}
-	return to.eachEntry(top.New, func(e *dfs.Entry) error {
-		old, err := from.entry(top.Old, e.Name)
-		leftOut := errors.Is(err, ErrLeftOut)
+	return eachEntry(to, top.New, func(e *dfs.Entry) error {
+		old, err := entry(from, top.Old, e.Name)
+		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut || old != nil {
 			return err
 		}
 		purged := false
 		if !leftOut && top.folders() {
-			if purged, err = from.HadName(top.Old.Ino, e.Name); err != nil {
+			if purged, err = HadName(from, top.Old.Ino, e.Name); err != nil {
 				return err
 			}
 		}
@@ -180,18 +182,18 @@ func Compare(from, to View, top Difference, fn func(d Difference, same bool) err
 }
 
 // HadName reports whether a folder of a snapshot had a name, also one that is purged or left out.
-func (v View) HadName(dir dfs.Ino, name string) (bool, error) {
-	b, err := v.bucket(dir, name)
-	return b.find(name) >= 0, err
+func HadName(v meta.View, dir dfs.Ino, name string) (bool, error) {
+	b, err := v.Bucket(dir, name)
+	return b.Find(name) >= 0, err
 }
 
 // entry finds a name in what may be a folder; nil when there is none. It fails with ErrLeftOut.
-func (v View) entry(dir *dfs.Attr, name string) (*dfs.Attr, error) {
+func entry(v meta.View, dir *dfs.Attr, name string) (*dfs.Attr, error) {
 	if dir == nil || !dir.IsDir() {
 		return nil, nil
 	}
 	a, err := v.Lookup(dfs.Cred{Checked: true}, dir.Ino, name)
-	if errors.Is(err, ErrLeftOut) {
+	if errors.Is(err, meta.ErrLeftOut) {
 		return nil, err
 	}
 	if errors.Is(err, dfs.ENOENT) {
@@ -201,7 +203,7 @@ func (v View) entry(dir *dfs.Attr, name string) (*dfs.Attr, error) {
 }
 
 // eachEntry calls fn for the entries of what may be a folder, until fn fails.
-func (v View) eachEntry(dir *dfs.Attr, fn func(*dfs.Entry) error) error {
+func eachEntry(v meta.View, dir *dfs.Attr, fn func(*dfs.Entry) error) error {
 	for cookie, end := uint64(0), dir == nil || !dir.IsDir(); !end; {
 		l, err := v.ReadDir(dfs.Cred{Checked: true}, dir.Ino, cookie, diffPage, true)
 		for i := 0; err == nil && i < len(l.Entries); i++ {

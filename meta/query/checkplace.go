@@ -1,10 +1,11 @@
-package meta
+package query
 
 import (
 	"encoding/binary"
 	"errors"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
 // stage says what the next part of a check does.
@@ -22,7 +23,7 @@ func (k *Checking) Done() bool { return k.stage == stageDone }
 
 // Place returns how far the check is. Any master can continue there.
 func (k *Checking) Place() []byte {
-	b := binary.AppendUvarint(binary.AppendUvarint([]byte{rowVersion, byte(k.stage)}, k.Inodes), uint64(k.from))
+	b := binary.AppendUvarint(binary.AppendUvarint([]byte{row.Version, byte(k.stage)}, k.Inodes), uint64(k.from))
 	for _, n := range k.doubts {
 		b = binary.AppendUvarint(b, n)
 	}
@@ -34,7 +35,7 @@ func CheckingAt(place []byte) (Checking, error) {
 	if len(place) == 0 {
 		return Checking{}, nil
 	}
-	d := decode("place", place)
+	d := row.Decode("place", place)
 	k := Checking{stage: stage(d.Byte()), Inodes: d.Uvarint(), from: dfs.Ino(d.Uvarint())}
 	for len(d.Left) > 0 {
 		k.doubts = append(k.doubts, d.Uvarint())

@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"bytes"
@@ -8,14 +8,16 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // This file finds out which snapshots and entries of the trash keep which bytes. It reads a bounded sample of the old rows.
 
 // Bounds of a sample.
 const (
-	sampleRows    = 1 << 17 // old rows, and as many extents of the trash
-	sampleShare   = 8       // a snapshot gets this part of the rows that are left,
+	SampleRows    = 1 << 17 // old rows, and as many extents of the trash
+	SampleShare   = 8       // a snapshot gets this part of the rows that are left,
 	sampleLeast   = 256     // or so many
 	trashRowBytes = 256     // that the rows of an entry of the trash take, about
 	batchGrowth   = 16      // a batch of the trash has this part of the entries before it
@@ -23,11 +25,11 @@ const (
 
 // Holdings is what the history of each area keeps, in one frozen view. One goroutine at a time may use it.
 type Holdings struct {
-	v         View
-	memo      Memo
+	v         meta.View
+	memo      meta.Memo
 	rows      bool // it measures the bytes of rows, and not those of extents
 	areas     map[dfs.Ino]*holding
-	snapshots map[uint64]*Snapshot
+	snapshots map[uint64]*meta.Snapshot
 
 	// Read is how many old rows the sample has.
 	Read int
@@ -61,7 +63,7 @@ type TrashPlace struct {
 }
 
 // Reaches reports whether an entry is at the place or before it.
-func (p TrashPlace) Reaches(t *Trashed) bool {
+func (p TrashPlace) Reaches(t *meta.Trashed) bool {
 	return cmp.Or(cmp.Compare(t.Due, p.Due), cmp.Compare(t.Ino, p.Ino)) <= 0
 }
 
@@ -79,11 +81,11 @@ type portion struct {
 	keepers int    // that a plan has not taken yet
 }
 
-// Holdings samples the bytes of extents that history keeps. all is the bytes of all old extents, for a level that does not
+// HoldingsOf samples the bytes of extents that history keeps. all is the bytes of all old extents, for a level that does not
 // count them. Beside the sample it reads the inodes of the trash.
-func (v View) Holdings(all uint64) (*Holdings, error) {
+func HoldingsOf(v meta.View, all uint64) (*Holdings, error) {
 	h := &Holdings{v: v}
-	totals, err := v.oldBytes(all)
+	totals, err := oldBytes(v, all)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +93,13 @@ func (v View) Holdings(all uint64) (*Holdings, error) {
 }
 
 // RowHoldings is Holdings for the bytes that history takes on the masters' disks. all is an estimate of them.
-func (v View) RowHoldings(all uint64) (*Holdings, error) {
+func RowHoldings(v meta.View, all uint64) (*Holdings, error) {
 	h := &Holdings{v: v, rows: true}
 	return h, h.load(map[dfs.Ino]uint64{0: all})
 }
 
 // oldBytes returns the bytes of old extents by area. While they are not counted, area 0 gets all.
-func (v View) oldBytes(all uint64) (map[dfs.Ino]uint64, error) {
+func oldBytes(v meta.View, all uint64) (map[dfs.Ino]uint64, error) {
 	if counted, err := v.HistoryCounted(); err != nil || !counted {
 		return map[dfs.Ino]uint64{0: all}, err
 	}
@@ -105,8 +107,8 @@ func (v View) oldBytes(all uint64) (map[dfs.Ino]uint64, error) {
 }
 
 func (h *Holdings) load(totals map[dfs.Ino]uint64) error {
-	h.areas, h.snapshots = map[dfs.Ino]*holding{}, map[uint64]*Snapshot{}
-	if err := h.memo.load(h.v); err != nil {
+	h.areas, h.snapshots = map[dfs.Ino]*holding{}, map[uint64]*meta.Snapshot{}
+	if err := h.memo.Load(h.v); err != nil {
 		return err
 	}
 	whole, err := h.readOld()
@@ -126,7 +128,7 @@ func (h *Holdings) of(area dfs.Ino) (a *holding, err error) {
 	}
 	a = &holding{area: area, parts: map[part]*portion{}}
 	if area != 0 {
-		above, err := h.v.areaAbove(area)
+		above, err := h.v.AreaAbove(area)
 		if err == nil {
 			a.above, err = h.of(above)
 		}
@@ -134,8 +136,8 @@ func (h *Holdings) of(area dfs.Ino) (a *holding, err error) {
 			return nil, err
 		}
 	}
-	for n := uint64(anySnapshot); ; n-- {
-		if n, err = h.memo.holder(h.v, area, n); err != nil {
+	for n := uint64(row.AnySnapshot); ; n-- {
+		if n, err = h.memo.Holder(h.v, area, n); err != nil {
 			return nil, err
 		} else if n == 0 {
 			break
@@ -155,7 +157,7 @@ func (h *Holdings) of(area dfs.Ino) (a *holding, err error) {
 	return a, nil
 }
 
-// upTo returns how many holders have numbers up to n.
+// UpTo returns how many holders have numbers up to n.
 func (a *holding) upTo(n uint64) int {
 	i, _ := slices.BinarySearch(a.holders, n+1)
 	return i
@@ -176,23 +178,23 @@ func (a *holding) add(born, last uint64, p part, n uint64) *portion {
 // readOld reads some old rows of each snapshot, the newest first. It reports whether these were all.
 func (h *Holdings) readOld() (whole bool, err error) {
 	whole = true
-	for last, left := uint64(anySnapshot), sampleRows; left > 0; left-- {
+	for last, left := uint64(row.AnySnapshot), SampleRows; left > 0; left-- {
 		bound := last
 		last = 0
-		for _, index := range [...]byte{kindOldIndex, kindAreaIndex} {
-			k, _, err := h.v.r.Last(key0(index), key1(index, bound))
+		for _, index := range [...]byte{row.KindOldIndex, row.KindAreaIndex} {
+			k, _, err := h.v.Rows.Last(row.Key0(index), row.Key1(index, bound))
 			if err != nil {
 				return false, err
 			}
 			if k != nil {
-				last = max(last, number(k, 0))
+				last = max(last, row.Number(k, 0))
 			}
 		}
 		if last == 0 {
 			return whole, nil
 		}
-		for _, index := range [...]byte{kindOldIndex, kindAreaIndex} {
-			most := min(left, max(sampleLeast, left/sampleShare))
+		for _, index := range [...]byte{row.KindOldIndex, row.KindAreaIndex} {
+			most := min(left, max(sampleLeast, left/SampleShare))
 			n, err := h.readIndex(index, last, most)
 			if left, whole = left-n, whole && n < most; err != nil {
 				return false, err
@@ -204,12 +206,12 @@ func (h *Holdings) readOld() (whole bool, err error) {
 
 // readIndex reads up to most old rows of one snapshot.
 func (h *Holdings) readIndex(index byte, last uint64, most int) (int, error) {
-	lo, hi := append(key1(index, last), kindExtent), append(key1(index, last), kindExtent+1)
+	lo, hi := append(row.Key1(index, last), row.KindExtent), append(row.Key1(index, last), row.KindExtent+1)
 	if h.rows {
-		lo, hi = key1(index, last), after(index, last)
+		lo, hi = row.Key1(index, last), row.After(index, last)
 	}
 	var keys [][]byte
-	err := h.v.r.Scan(lo, hi, func(k, _ []byte) (bool, error) {
+	err := h.v.Rows.Scan(lo, hi, func(k, _ []byte) (bool, error) {
 		if len(keys) < most {
 			keys = append(keys, bytes.Clone(k[9:]))
 		}
@@ -223,16 +225,16 @@ func (h *Holdings) readIndex(index byte, last uint64, most int) (int, error) {
 }
 
 func (h *Holdings) readRow(k []byte, last uint64, cut bool) error {
-	row, err := h.v.r.Get(oldKey(k, last))
-	born, _ := cutBorn(row)
-	e := dfs.Extent{Len: uint32(2*len(oldKey(k, last)) + len(row))}
+	stored, err := h.v.Rows.Get(row.OldKey(k, last))
+	born, _ := row.CutBorn(stored)
+	e := dfs.Extent{Len: uint32(2*len(row.OldKey(k, last)) + len(stored))}
 	if err == nil && !h.rows {
-		e, err = decodeExtent(0, row)
+		e, err = row.DecodeExtent(0, stored)
 	}
 	if err != nil {
 		return err
 	}
-	a, err := h.of(oldArea(row))
+	a, err := h.of(row.OldArea(stored))
 	if err != nil {
 		return err
 	}
@@ -266,10 +268,10 @@ func (h *Holdings) estimate(totals map[dfs.Ino]uint64) error {
 }
 
 // eachTrashedInode calls fn for the inodes of the trash, in the order in which they are due.
-func (v View) eachTrashedInode(fn func(due int64, in *inode) error) error {
-	return v.r.Scan(key0(kindTrashDue), key0(kindTrashDue+1), func(k, _ []byte) (bool, error) {
-		due := int64(number(k, 0))
-		in, err := v.inode(dfs.Ino(number(k, 1)))
+func eachTrashedInode(v meta.View, fn func(due int64, in *row.Inode) error) error {
+	return v.Rows.Scan(row.Key0(row.KindTrashDue), row.Key0(row.KindTrashDue+1), func(k, _ []byte) (bool, error) {
+		due := int64(row.Number(k, 0))
+		in, err := v.InodeRow(dfs.Ino(row.Number(k, 1)))
 		if err != nil || in == nil {
 			return true, err
 		}
@@ -279,8 +281,8 @@ func (v View) eachTrashedInode(fn func(due int64, in *inode) error) error {
 
 // readTrash reads the trash. Snapshots from before a removal keep its bytes too.
 func (h *Holdings) readTrash() error {
-	entries, open, left := map[*holding]int{}, map[*holding]int{}, sampleRows
-	return h.v.eachTrashedInode(func(due int64, in *inode) error {
+	entries, open, left := map[*holding]int{}, map[*holding]int{}, SampleRows
+	return eachTrashedInode(h.v, func(due int64, in *row.Inode) error {
 		a, err := h.of(in.Area)
 		if err != nil {
 			return err
@@ -294,16 +296,16 @@ func (h *Holdings) readTrash() error {
 		if h.rows {
 			unread = trashRowBytes
 		} else if left > 0 && in.Alloc > 0 {
-			err = h.v.r.Scan(key1(kindExtent, in.bodyOf()), after(kindExtent, in.bodyOf()), func(_, row []byte) (bool, error) {
-				e, err := decodeExtent(0, row)
-				born, _ := cutBorn(row)
-				a.add(born, in.lastIn, part{batch: p.batch, chunk: e.Chunk}, uint64(e.Len))
+			err = h.v.Rows.Scan(row.Key1(row.KindExtent, in.BodyOf()), row.After(row.KindExtent, in.BodyOf()), func(_, stored []byte) (bool, error) {
+				e, err := row.DecodeExtent(0, stored)
+				born, _ := row.CutBorn(stored)
+				a.add(born, in.LastIn, part{batch: p.batch, chunk: e.Chunk}, uint64(e.Len))
 				unread, left = unread-min(unread, uint64(e.Len)), left-1
 				return left > 0, err
 			})
 		}
 		if unread > 0 {
-			a.add(h.bornAt(a, in.Btime), in.lastIn, p, unread)
+			a.add(h.bornAt(a, in.Btime), in.LastIn, p, unread)
 		}
 		return err
 	})

@@ -1,4 +1,4 @@
-package meta
+package query
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/retention"
 )
 
@@ -38,7 +39,7 @@ type Shortening struct {
 // Cut is a step of a plan. It takes a snapshot from an area, or the area's trash up to a place.
 type Cut struct {
 	Area     dfs.Ino
-	Snapshot *Snapshot // it is removed if it is the area's own, and else trimmed
+	Snapshot *meta.Snapshot // it is removed if it is the area's own, and else trimmed
 	Trash    TrashPlace
 	Bytes    uint64 // that it frees
 }
@@ -102,7 +103,7 @@ func (p *shortener) takeOwn(a *holding) error {
 			}
 		}
 	}
-	p.take(p.useful(a, func(s *Snapshot) bool { return kept[s.Number] }, func(*Snapshot) dfs.Ino { return a.area }))
+	p.take(p.useful(a, func(s *meta.Snapshot) bool { return kept[s.Number] }, func(*meta.Snapshot) dfs.Ino { return a.area }))
 	return nil
 }
 
@@ -112,7 +113,7 @@ func (p *shortener) takeShared(areas []*holding) {
 	for _, a := range areas {
 		kept[a.area] = nil
 	}
-	stays := func(s *Snapshot) bool {
+	stays := func(s *meta.Snapshot) bool {
 		own, within := kept[s.Area]
 		if within && own == nil {
 			own = p.kept(p.areas[s.Area])
@@ -121,9 +122,9 @@ func (p *shortener) takeShared(areas []*holding) {
 		return !within || own[s.Number]
 	}
 	var cuts []Cut
-	seen := map[*Snapshot]bool{}
+	seen := map[*meta.Snapshot]bool{}
 	for _, a := range areas {
-		for _, c := range p.useful(a, stays, func(s *Snapshot) dfs.Ino { return s.Area }) {
+		for _, c := range p.useful(a, stays, func(s *meta.Snapshot) dfs.Ino { return s.Area }) {
 			if c.Snapshot == nil || !seen[c.Snapshot] {
 				cuts, seen[c.Snapshot] = append(cuts, c), true
 			}
@@ -133,7 +134,7 @@ func (p *shortener) takeShared(areas []*holding) {
 }
 
 // useful lists the cuts that free some part of an area. No snapshot that stays keeps such a part.
-func (p *shortener) useful(a *holding, stays func(*Snapshot) bool, from func(*Snapshot) dfs.Ino) (cuts []Cut) {
+func (p *shortener) useful(a *holding, stays func(*meta.Snapshot) bool, from func(*meta.Snapshot) dfs.Ino) (cuts []Cut) {
 	staying := make([]int, len(a.holders)+1) // before each holder
 	for i, n := range a.holders {
 		if staying[i+1] = staying[i]; !a.gone[i] && stays(p.snapshots[n]) {

@@ -1,0 +1,131 @@
+package query
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+)
+
+// ClonePlan is what a clone needs.
+type ClonePlan struct {
+	Total   dfs.Use
+	Growth  map[meta.QuotaID]dfs.Use
+	Names   uint64 // below the top
+	Foreign bool   // see TreeJob
+	IsArea  bool   // the source is a whole area
+}
+
+// PlanClone reads the source of a job in a snapshot, until stop fails. It refuses a tree of which the user may not copy all.
+// It fails with a *leftout.Names if the snapshot lacks a part of the tree.
+func PlanClone(v meta.View, job meta.TreeJob, snapshot uint64, stop func() error) (plan ClonePlan, err error) {
+	j := &job
+	old, top, err := meta.SourceIn(j, v.Within(j.Within), snapshot)
+	if err != nil {
+		return plan, err
+	}
+	if j.Top == 0 {
+		dir, err := v.ExistingInode(j.Folder)
+		if err != nil {
+			return plan, err
+		}
+		meta.SettleClone(j, dir)
+	}
+	accounts, areas, seen := map[dfs.Account]dfs.Use{}, map[dfs.Ino]bool{}, meta.FirstNames{}
+	var entries uint64 // as the folders count them
+	visit := func(dir *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
+		if err := cmp.Or(old.Visible(in), old.MayCopy(in, &j.Cred)); err != nil {
+			return nil, fmt.Errorf("%.400q in the source: %w", dir.Path(name), err)
+		}
+		if dir != nil {
+			plan.Names++
+		}
+		if !seen.First(in) {
+			return nil, nil
+		}
+		a, _ := meta.CloneOwners(j, in)
+		if accounts[a] = accounts[a].Plus(dfs.Use{Bytes: int64(in.Alloc), Files: 1}); in.Alloc > 0 {
+			areas[in.Area] = true
+		}
+		if !in.IsDir() {
+			return nil, nil
+		}
+		entries += in.Size
+		return &meta.Walked{Inode: in, Up: dir, Name: name}, stop()
+	}
+	dir, err := visit(nil, ".", top)
+	if err == nil && dir != nil {
+		err = old.WalkTree(dir, visit)
+	}
+	if err == nil && entries != plan.Names {
+		err = explainMissing(old, j, dir, entries-plan.Names)
+	}
+	sums := meta.Growth{}
+	for a, use := range accounts {
+		plan.Total, err = plan.Total.Plus(use), cmp.Or(err, sums.Move(v, row.Charge{}, row.Charge{Account: a, Use: use}))
+	}
+	for area := range areas {
+		shares, failure := mayShare(v, j, area)
+		plan.Foreign, err = plan.Foreign || !shares, cmp.Or(err, failure)
+	}
+	plan.Growth, plan.IsArea = sums, top.Area == top.Ino
+	return plan, err
+}
+
+// mayShare reports whether a clone may have any record of an area. A mount that can read one byte of a record can read all.
+// See docs/adr/0012-clones-between-areas.md.
+func mayShare(v meta.View, j *meta.TreeJob, area dfs.Ino) (bool, error) {
+	if j.Volume != 0 { // it becomes an area of its own
+		return false, nil
+	}
+	if a, err := v.AreaRow(area); err != nil || a != nil && a.Open { // its files may still share records with files outside
+		return j.Area == 0, err
+	}
+	return v.Inside(j.Area, &dfs.Attr{Area: area})
+}
+
+// Unfinished reports whether an inode belongs to a clone that mounts of its area must not read yet.
+func Unfinished(v meta.View, ino dfs.Ino) (bool, error) {
+	jobs, err := v.TreeJobs()
+	return slices.ContainsFunc(jobs, func(j *meta.TreeJob) bool { return j.Foreign && j.Inodes().Contains(uint64(ino.Real())) }), err
+}
+
+// ForeignExtents lists extents of a clone whose records have other bytes too. It looks at about limit extents, from a file
+// and an offset on. next is where the rest begins; its inode is 0 at the end.
+func ForeignExtents(v meta.View, j *meta.TreeJob, from dfs.FileExtent, limit int) (list []dfs.FileExtent, next dfs.FileExtent, err error) {
+	own := j.Inodes()
+	err = v.Rows.Scan(row.Key2(row.KindExtent, max(own.From, uint64(from.Ino)), from.Off), row.Key1(row.KindExtent, own.To), func(k, b []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
+		x := dfs.FileExtent{Ino: dfs.Ino(row.Number(k, 0)), Extent: e, Area: j.Area}
+		if len(list) >= limit {
+			next = x
+			return false, err
+		}
+		for x.Extent = range meta.Records(e) {
+			if x.Len < x.RecordLen {
+				list = append(list, x)
+			}
+		}
+		return true, err
+	})
+	slices.SortFunc(list, func(a, b dfs.FileExtent) int {
+		return cmp.Or(cmp.Compare(a.Chunk, b.Chunk), cmp.Compare(a.Record, b.Record), cmp.Compare(a.Start, b.Start))
+	})
+	all := list
+	for list = nil; len(all) > 0; {
+		n, covered := 0, uint32(0)
+		for ; n < len(all) && all[n].Chunk == all[0].Chunk && all[n].Record == all[0].Record; n++ {
+			if all[n].Start <= covered {
+				covered = max(covered, all[n].Start+all[n].Len)
+			}
+		}
+		if covered < all[0].RecordLen {
+			list = append(list, all[:n]...)
+		}
+		all = all[n:]
+	}
+	return list, next, err
+}

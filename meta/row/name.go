@@ -1,0 +1,134 @@
+package row
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"dfs"
+)
+
+// An area is a folder, with all that is below it, that has a quota or its own history, or to which certificates can be limited.
+// Each inode has the number of the
+// nearest area above it, so one comparison decides whether a session may see the inode. Areas may contain other areas.
+//
+// Names cannot move or lead from one area to another. So what an area contains keeps its number.
+
+// Area is the row of an area.
+type Area struct {
+	Above dfs.Ino // the next area above; 0: there is none
+	Open  bool    // the leader has not numbered yet all that it contains
+	Gone  bool    // the folder is gone, or its border. Files without a name may still count for the quotas above it
+	Whole bool    // each inode that has a name and counts for it has a name in its tree. Only level 9 knows that
+}
+
+// Flags of the row of an area.
+const (
+	areaOpen = 1 << iota
+	areaGone
+	areaWhole
+)
+
+// Encode appends the stored value to b.
+func (a *Area) Encode(b []byte) []byte {
+	var flags byte
+	if a.Open {
+		flags |= areaOpen
+	}
+	if a.Gone {
+		flags |= areaGone
+	}
+	if a.Whole {
+		flags |= areaWhole
+	}
+	return binary.AppendUvarint(append(b, Version, flags), uint64(a.Above))
+}
+
+// DecodeArea reads a row of KindArea.
+func DecodeArea(b []byte) (*Area, error) {
+	d := Decode("area", b)
+	flags := d.Byte()
+	if flags&^(areaOpen|areaGone|areaWhole) != 0 {
+		d.Fail(fmt.Errorf("unknown flags %#x", flags))
+	}
+	return &Area{Open: flags&areaOpen != 0, Gone: flags&areaGone != 0, Whole: flags&areaWhole != 0, Above: dfs.Ino(d.Uvarint())}, d.Done()
+}
+
+// Entrance is a name that leads to an inode in an area.
+type Entrance struct {
+	Folder dfs.Ino
+	Name   string
+	Ino    dfs.Ino
+}
+
+// Child is an entry as a part of keys.
+type Child struct {
+	Part    string
+	Escaped byte // 1: its name is not the part, so it comes after a file with that name
+	Ino     dfs.Ino
+}
+
+// Key returns the key of the row.
+func (c Child) Key(dir dfs.Ino) []byte {
+	return append(append(Key1(KindOrder, uint64(dir)), c.Part...), 0, c.Escaped)
+}
+
+// DecodeChild reads a row of KindOrder.
+func DecodeChild(k, b []byte) (Child, error) {
+	if len(k) < 11 {
+		return Child{}, errors.New("meta: a row of an order index has an impossible key")
+	}
+	ino, err := DecodeNumber("order", b)
+	return Child{string(k[9 : len(k)-2]), k[len(k)-1], dfs.Ino(ino)}, err
+}
+
+// Dentry is one entry of a folder.
+type Dentry struct {
+	Name string
+	Ino  dfs.Ino
+	Mode uint32 // type bits
+	Slot uint8
+}
+
+// EncodeDentries appends a row of KindDentry to b.
+func EncodeDentries(b []byte, list []Dentry) []byte {
+	b = append(b, Version)
+	for i := range list {
+		e := &list[i]
+		b = append(b, e.Slot, byte(e.Mode>>12))
+		b = binary.AppendUvarint(b, uint64(e.Ino))
+		b = AppendString(b, e.Name)
+	}
+	return b
+}
+
+// DecodeDentries reads a row of KindDentry.
+func DecodeDentries(b []byte) ([]Dentry, error) {
+	d := decodeKept("dentry", b)
+	list := make([]Dentry, 0, 1)
+	for first := true; first || len(d.Left) > 0; first = false {
+		e := Dentry{Slot: d.Byte(), Mode: uint32(d.Byte()) << 12}
+		e.Ino = dfs.Ino(d.Uvarint())
+		e.Name = d.String(dfs.NameMax)
+		switch {
+		case d.Err != nil:
+		case e.Mode&^dfs.TypeMask != 0 || e.Ino == 0 || e.Name == "":
+			d.Fail(errors.New("impossible entry"))
+		case len(list) > 0 && list[len(list)-1].Slot >= e.Slot:
+			d.Fail(errors.New("slots are not in order"))
+		}
+		if d.Err != nil {
+			break
+		}
+		list = append(list, e)
+	}
+	return list, d.Done()
+}
+
+// DecodeXattr reads a row of KindXattr.
+func DecodeXattr(b []byte) ([]byte, error) {
+	d := decodeKept("xattr", b)
+	value := append([]byte{}, d.Left...)
+	d.Left = nil
+	return value, d.Done()
+}
