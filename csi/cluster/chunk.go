@@ -24,9 +24,9 @@ func (c *chunkServer) run(ctx context.Context, more []string) error {
 	if err := c.check(c.dirs...); err != nil {
 		return err
 	}
-	args := []string{"--name", c.node}
+	args, onNode := []string{"--name", c.node}, map[string]string{}
 	for _, dir := range c.dirs {
-		args = append(args, "--dir", dir)
+		args, onNode[dir] = append(args, "--dir", dir), dir
 		c.keyFiles = append(c.keyFiles, filepath.Join(dir, "certificate.pem"))
 	}
 	joined, _ := clustersOf(c.dirs) // the server reports a broken disk
@@ -39,7 +39,7 @@ func (c *chunkServer) run(ctx context.Context, more []string) error {
 	if err != nil {
 		return err
 	}
-	unmounted, system := c.inspectDisks(table, c.dirs, "dfs.json")
+	unmounted, system := c.inspectDisks(table, onNode, "dfs.json")
 	if len(unmounted) == len(c.dirs) {
 		return errors.New("no disk of the chunk server is mounted")
 	}

@@ -90,12 +90,19 @@ func (r *release) until(ctx context.Context, what string, step func(context.Cont
 	}
 }
 
+const stateDirHelp = "folder on the node's system disk that remembers where the data disks are mounted"
+
 func surveyCommand() *cobra.Command {
-	var master, out string
+	var master, out, fstab, stateDir string
 	var disks []string
 	cmd := &cobra.Command{
 		Use: "survey", Short: "Tell to which cluster the disks of this node belong", Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if stateDir != "" {
+				if err := notePlanned(fstab, stateDir); err != nil { // a full system disk must not stop the chunk server
+					cmd.PrintErrln("warning: the mount points of the disks cannot be noted:", err)
+				}
+			}
 			text, err := json.Marshal(surveyOf(master, disks))
 			if err != nil {
 				return err
@@ -105,6 +112,8 @@ func surveyCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&master, "master-dir", "", "folder of a master")
 	cmd.Flags().StringArrayVar(&disks, "dir", nil, "folder of a chunk server; give one for each disk")
+	cmd.Flags().StringVar(&fstab, "fstab", "", "the node's /etc/fstab, which says where disks should be mounted")
+	cmd.Flags().StringVar(&stateDir, "state-dir", "", stateDirHelp)
 	cmd.Flags().StringVar(&out, "out", "/dev/termination-log", "file that the kubelet puts into the status of the pod")
 	return cmd
 }
@@ -156,6 +165,7 @@ func masterCommand() *cobra.Command {
 	cmd := m.command("master [-- FLAGS OF DFS-MASTER]", "Run a master in a pod", m.run)
 	m.daemon.flags(cmd)
 	cmd.Flags().StringVar(&m.dir, "dir", "", "folder of the master")
+	cmd.Flags().StringVar(&m.dirOnNode, "dir-on-node", "", "path of --dir outside the pod, to find its disk in the node's fstab")
 	cmd.Flags().StringVar(&m.policy, "policy", "", "storage policy of the root; empty: it stays as it is")
 	cmd.Flags().StringVar(&m.path, "path", "/k8s", "folder of the volumes")
 	cmd.Flags().BoolVar(&m.s3, "s3", false, "make a token for S3 gateways")
@@ -175,5 +185,5 @@ func (d *daemon) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&d.address, "address", "", "IP address of the node")
 	cmd.Flags().StringVar(&d.zoneFile, "zone-file", "/tmp/zone", "file that keeps the node's zone for a restart while Kubernetes does not answer")
 	cmd.Flags().DurationVar(&d.patience, "patience", 5*time.Minute, "how long SIGTERM waits for the daemon's turn, except in a rollout")
-	cmd.Flags().StringVar(&d.stateDir, "state-dir", "", "folder on the node's system disk that remembers where the data disks are mounted")
+	cmd.Flags().StringVar(&d.stateDir, "state-dir", "", stateDirHelp)
 }

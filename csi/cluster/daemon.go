@@ -83,7 +83,7 @@ func (d *daemon) start(ctx context.Context, args []string, variable string, besi
 
 // Exit codes for the operator.
 const (
-	exitEmpty   = 6 // a daemon with empty folders cannot join. If a dead daemon has its name, the node has got new disks
+	exitEmpty   = 6 // a chunk server with empty folders cannot join, because the earlier server of its node has the name
 	exitRemoved = 7 // a node is back with the disks of a chunk server that was removed
 )
 

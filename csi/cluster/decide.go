@@ -200,9 +200,7 @@ func (d *decision) tendMasters() {
 		case n.member == nil:
 			joining++
 			continue
-		case !n.member.Alive && n.master.failure() == exitEmpty:
-			d.add(removeMaster, n)
-		case moves && (spare || !n.member.Alive) && d.nextMaster(n) != nil, d.shrinks && whole && members > d.wanted && n.name != d.status.Leader:
+		case moves && (spare || !n.member.Alive) && d.nextMaster(n) != nil, d.shrinks && whole && members > d.wanted && n == d.surplusMaster():
 			d.add(removeMaster, n)
 			d.add(unplace, n)
 		case !n.labelled && !n.deleted:
@@ -218,6 +216,21 @@ func (d *decision) tendMasters() {
 	if n := d.nextMaster(nil); n != nil && members+joining < d.wanted {
 		d.add(placeMaster, n)
 	}
+}
+
+// surplusMaster returns the node whose master goes first when an admin wants fewer: a node that is about to leave, or else
+// that of a follower.
+func (v *view) surplusMaster() (follower *node) {
+	for _, n := range v.nodes {
+		switch {
+		case n.member == nil:
+		case n.cordoned || v.leaves(n):
+			return n
+		case follower == nil && n.name != v.status.Leader:
+			follower = n
+		}
+	}
+	return follower
 }
 
 func (d *decision) explainMaster(n *node, moves bool) {

@@ -72,14 +72,15 @@ func TestRulesOfTheOperator(t *testing.T) {
 		"new disks": {func(p pool) {
 			p.dies(p.a)
 			p.a.master.Status.ContainerStatuses, p.a.chunk.Status.ContainerStatuses = empty, empty
-		}, "a: remove the master, a: remove the chunk server"},
-		"retired beside a dead master": {func(p pool) { p.dies(p.b); p.a.storage = retires }, "a: move the data away"},
-		"a Node object is made again":  {func(p pool) { p.a.labelled, p.a.storage = false, "" }, "a: run a master, a: store data"},
-		"a new node":                   {func(p pool) { *p.d = node{name: "d", chunk: readyPod()} }, "d: store no data, one of 3 may go"},
-		"a new node of an old install": {func(p pool) { *p.d, p.optIn = node{name: "d", chunk: readyPod()}, false }, "d: store data, one of 3 may go"},
-		"more masters":                 {func(p pool) { p.wanted = 5 }, "d: run a master"},
-		"fewer replicas":               {func(p pool) { p.wanted = 1 }, "one of 4 may go"},
-		"an admin wants fewer masters": {func(p pool) { p.wanted, p.shrinks = 1, true }, "b: remove the master, b: run no master"},
+		}, "a: remove the chunk server"},
+		"fewer masters, without the leader's node": {func(p pool) { p.wanted, p.shrinks, p.a.cordoned = 1, true, true }, "a: remove the master, a: run no master, a: DrainWaits"},
+		"retired beside a dead master":             {func(p pool) { p.dies(p.b); p.a.storage = retires }, "a: move the data away"},
+		"a Node object is made again":              {func(p pool) { p.a.labelled, p.a.storage = false, "" }, "a: run a master, a: store data"},
+		"a new node":                               {func(p pool) { *p.d = node{name: "d", chunk: readyPod()} }, "d: store no data, one of 3 may go"},
+		"a new node of an old install":             {func(p pool) { *p.d, p.optIn = node{name: "d", chunk: readyPod()}, false }, "d: store data, one of 3 may go"},
+		"more masters":                             {func(p pool) { p.wanted = 5 }, "d: run a master"},
+		"fewer replicas":                           {func(p pool) { p.wanted = 1 }, "one of 4 may go"},
+		"an admin wants fewer masters":             {func(p pool) { p.wanted, p.shrinks = 1, true }, "b: remove the master, b: run no master"},
 	} {
 		p := newPool()
 		c.change(p)

@@ -16,7 +16,6 @@ import (
 
 	"dfs"
 	"dfs/auth"
-	"dfs/internal/cli"
 	"dfs/internal/mountinfo"
 	"dfs/internal/wait"
 	"dfs/proto/adminpb"
@@ -26,6 +25,7 @@ import (
 type master struct {
 	daemon
 	dir, policy, path string
+	dirOnNode         string
 	s3                bool
 	held              bool   // an admin has stopped it, as far as it knows
 	identity          string // the name that the cluster knows it by
@@ -39,7 +39,7 @@ func (m *master) run(ctx context.Context, more []string) error {
 	if err != nil {
 		return err
 	}
-	if unmounted, _ := m.inspectDisks(table, []string{m.dir}, "identity"); len(unmounted) > 0 {
+	if unmounted, _ := m.inspectDisks(table, map[string]string{m.dir: m.dirOnNode}, "identity"); len(unmounted) > 0 {
 		return errors.New("the disk of the master is not mounted")
 	}
 	for {
@@ -55,7 +55,11 @@ func (m *master) run(ctx context.Context, more []string) error {
 		}
 		switch folder, unreadable := readMaster(m.dir); {
 		case err != nil && unreadable == nil && folder.Cluster == 0:
-			return &cli.ExitCode{Code: exitEmpty, Err: err}
+			if failed := m.askAsAdmin(ctx, func(ctx context.Context, l leader) error { return removePredecessor(ctx, l, m.identity, folder.Node) }); failed != nil {
+				return errors.Join(err, failed)
+			}
+			m.logger.Warn("the earlier master of this node has lost its folder, and is removed: this one joins in its place")
+			continue
 		case unreadable != nil || !m.wasRemoved(ctx, folder):
 			return err
 		}
@@ -65,6 +69,20 @@ func (m *master) run(ctx context.Context, more []string) error {
 		}
 		m.logger.Warn("this master was removed from the cluster, so it joins again as a new one", "its files are in", kept)
 	}
+}
+
+// removePredecessor removes the dead master whose name an empty master needs. The pod does that between two runs of its own
+// master, so the name cannot pass to the new master meanwhile. The operator could not know: the status of a pod comes late.
+func removePredecessor(ctx context.Context, l leader, name string, own dfs.NodeID) error {
+	status, err := l.Status(ctx, &adminpb.StatusRequest{})
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(status.Masters, func(x *adminpb.Master) bool { return x.Name == name && dfs.NodeID(x.Id) != own && !x.Alive }) {
+		return errors.New("the cluster has no dead master of this node to replace")
+	}
+	_, err = l.RemoveMaster(ctx, &adminpb.RemoveMasterRequest{Name: name, Force: true})
+	return unlessMissing(err)
 }
 
 // runOnce runs dfs-master until it ends, or until an admin stops it.

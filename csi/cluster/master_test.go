@@ -8,8 +8,11 @@ import (
 	"path"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"dfs/auth"
 	"dfs/csi/kube"
+	"dfs/proto/adminpb"
 )
 
 func TestOnlyTheChosenMasterFounds(t *testing.T) {
@@ -62,6 +65,36 @@ func TestOnlyTheChosenMasterFounds(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: the master %s (%v), want: %s", name, got, err, c.want)
+		}
+	}
+}
+
+// oneMember is a leader that lists one master, until that is removed.
+type oneMember struct {
+	adminpb.AdminClient
+	member *adminpb.Master
+}
+
+func (o *oneMember) Status(context.Context, *adminpb.StatusRequest, ...grpc.CallOption) (*adminpb.StatusReply, error) {
+	return &adminpb.StatusReply{Masters: []*adminpb.Master{o.member}}, nil
+}
+
+func (o *oneMember) RemoveMaster(context.Context, *adminpb.RemoveMasterRequest, ...grpc.CallOption) (*adminpb.RemoveMasterReply, error) {
+	o.member = nil
+	return &adminpb.RemoveMasterReply{}, nil
+}
+
+func TestEmptyMasterRemovesOnlyItsDeadPredecessor(t *testing.T) {
+	const own = 2
+	for member, goes := range map[*adminpb.Master]bool{
+		{Name: "a", Id: 1}:              true,
+		{Name: "a", Id: 1, Alive: true}: false,
+		{Name: "a", Id: own}:            false, // it has just joined, and not answered yet
+		{Name: "b", Id: 1}:              false,
+	} {
+		l := &oneMember{member: member}
+		if err := removePredecessor(t.Context(), leader{AdminClient: l}, "a", own); (err == nil) != goes || (l.member == nil) != goes {
+			t.Errorf("%v: left %v, with the error %v", member, l.member, err)
 		}
 	}
 }

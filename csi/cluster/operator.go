@@ -74,7 +74,10 @@ func (o *operator) round(ctx context.Context, nodes []*kube.Node) error {
 		return err
 	}
 	if v.status != nil {
-		return o.remember(ctx, v, masters)
+		if err := o.remember(ctx, v, masters); err != nil {
+			return err
+		}
+		return o.endCertificates(ctx, v)
 	}
 	err = o.found(ctx, v)
 	if v.has(func(n *node) bool { return n.chunk.ready() }) { // the cluster has run since the surveys, so their verdict would mislead

@@ -15,10 +15,11 @@ const (
 	recordSecret = "cluster"
 	founderKey   = "founder" // the node whose master may make the cluster, until there is an id
 	idKey        = "id"
-	policyKey    = "policy" // what the masters have last set for the root
-	pathKey      = "path"   // the folder of the volumes, which each later token has too
-	nodesKey     = "nodes"  // that have daemons. The operator leaves the daemons of other machines alone
-	optInKey     = "opt-in" // a new node stores data only if the admin has chosen it. Installs of 0.3.0 lack it
+	policyKey    = "policy"  // what the masters have last set for the root
+	pathKey      = "path"    // the folder of the volumes, which each later token has too
+	nodesKey     = "nodes"   // that have daemons. The operator leaves the daemons of other machines alone
+	serversKey   = "servers" // a ledger, as JSON
+	optInKey     = "opt-in"  // a new node stores data only if the admin has chosen it. Installs of 0.3.0 lack it
 	adminSecret  = "admin"
 	adminKey     = "admin.pem"
 	tokenKey     = "masters" // TOKEN@ADDRESS

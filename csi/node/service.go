@@ -133,9 +133,14 @@ func (s *service) stage(ctx context.Context, volume, path string, c *csi.VolumeC
 	ctx, cancel := plugin.Bound(ctx, stageTimeout)
 	defer cancel()
 	spec := mounthost.Spec{ID: volume, Mountpoint: path, Source: volume, Options: c.GetMount().GetMountFlags()}
+	return onceAdmitted(ctx, func() (mounthost.Mounted, error) { return s.mount(ctx, spec) })
+}
+
+// onceAdmitted repeats a mount until the controller has admitted the node, or until ctx ends.
+func onceAdmitted(ctx context.Context, mount func() (mounthost.Mounted, error)) (mounthost.Mounted, error) {
 	for pause := admitFirst; ; pause = min(2*pause, admitMax) {
 		began := time.Now()
-		m, err := s.mount(ctx, spec)
+		m, err := mount()
 		if errors.Is(err, context.DeadlineExceeded) && pause > admitFirst && time.Since(began) < stageTimeout/2 {
 			return m, client.ErrNotAdmitted // the masters have answered, and the wait for the admission has used up the time
 		}

@@ -59,8 +59,11 @@ func Parse(line string) (m Mount, ok bool) {
 }
 
 // Planned returns the mounts of /etc/fstab, with their Point, Type and Flags. A container has none.
-func Planned() (all []Mount) {
-	table, _ := os.ReadFile("/etc/fstab")
+func Planned() []Mount { return PlannedIn("/etc/fstab") }
+
+// PlannedIn is Planned for an fstab at another path.
+func PlannedIn(fstab string) (all []Mount) {
+	table, _ := os.ReadFile(fstab)
 	for line := range strings.Lines(string(table)) {
 		if f := strings.Fields(line); len(f) > 3 && f[0][0] != '#' && filepath.IsAbs(f[1]) {
 			all = append(all, Mount{Point: filepath.Clean(unescape(f[1])), Type: f[2], Flags: strings.Split(f[3], ",")})
