@@ -57,10 +57,13 @@ labels: {{- include "dfs.selector" . | nindent 2 }}
 {{- $ := first . }}{{ $cluster := $.Values.cluster -}}
 {{ include "dfs.metadata" . }}
 annotations:
+  {{- with include "dfs.warnings" $ | trim }}
+  dfs.io/warnings: {{ quote . }}
+  {{- end }}
   dfs.io/state-dir: {{ include "dfs.stateDir" $ | quote }}
   {{- if include "dfs.own" $ }}
   dfs.io/master-dir: {{ include "dfs.masterDir" $ | quote }}
-  dfs.io/programs: {{ list (include "dfs.image" $) $cluster.masterMemory $cluster.masterArgs $cluster.chunkArgs | toJson | sha256sum | trunc 12 | quote }}
+  dfs.io/programs: {{ list (include "dfs.image" $) (include "dfs.memory" (list $ "master")) $cluster.masterArgs $cluster.chunkArgs | toJson | sha256sum | trunc 12 | quote }}
   {{- end }}
 {{- end }}
 
@@ -179,10 +182,4 @@ securityContext:
 {{- define "dfs.bytes" -}}
 {{- $size := include "dfs.size" . | lower }}
 {{- get (dict "" 1 "k" 1024 "m" 1048576 "g" 1073741824 "t" 1099511627776) (regexFind "[kmgt]" $size) | mulf (regexFind "^[0-9.]+" $size) | int64 }}
-{{- end }}
-
-{{/* dfs.resources takes (list RESOURCES BUDGET), and requests the budget of memory unless RESOURCES has a request. */}}
-{{- define "dfs.resources" -}}
-{{- $budget := include "dfs.bytes" (last .) | int64 | default 1073741824 }}
-{{- merge (first . | default dict | deepCopy) (dict "requests" (dict "memory" (printf "%dMi" (div $budget 1048576)))) | toJson }}
 {{- end }}

@@ -35,26 +35,8 @@
 {{- if lt (include "dfs.bytes" .Values.node.memory | int64) 134217728 }}
   {{- fail (printf "node.memory is %v: want 128MiB or more" .Values.node.memory) }}
 {{- end }}
-{{- range $name, $pair := dict "cluster.masterMemory" (list $cluster.masterResources $cluster.masterMemory) "node.memory" (list .Values.node.resources .Values.node.memory) }}
-  {{- with first $pair | default dict | dig "limits" "memory" "" }}
-    {{- if lt (include "dfs.bytes" . | int64) (include "dfs.bytes" (last $pair) | int64) }}
-      {{- fail (printf "%s is %v, but the limit of memory is %v, so the kernel would kill the pod: make the limit twice %s" $name (last $pair) . $name) }}
-    {{- end }}
-  {{- end }}
-{{- end }}
-{{- if and (kindIs "float64" .Values.image.tag) (contains "." (include "dfs.text" .Values.image.tag)) }}
-  {{- fail (printf "image.tag is the number %v, and YAML drops the last zero of a number such as 1.10: put the tag in quotes" .Values.image.tag) }}
-{{- end }}
-{{- range $name, $value := .Values.storageClass.parameters }}
-  {{- if eq (include "dfs.text" $value) "on" }}
-    {{- fail (printf "storageClass.parameters.%s is on: want off, or a time such as 7d" $name) }}
-  {{- end }}
-{{- end }}
-{{- $options := "^(|r[ow]|defaults|-netdev|nofail|lazytime|allow-other|root-squash|(no|rel|strict)?atime|(no)?(diratime|dev|suid|exec|symfollow)|(a|dir)?sync|((fs|def|root)?context|op-timeout|read-ahead)=.*)$" }}
-{{- range regexReplaceAll "\"[^\"]*\"" (join "," .Values.storageClass.mountOptions) "" | splitList "," }}
-  {{- if not (nospace . | lower | replace "_" "-" | regexMatch $options) }}
-    {{- fail (printf "storageClass.mountOptions has %q, which dfs does not know: want options such as ro, noatime, root-squash, op-timeout=60s or read-ahead=4M" .) }}
-  {{- end }}
+{{- if lt (include "dfs.bytes" $cluster.masterMemory | int64) 1073741824 | and $own }}
+  {{- fail (printf "cluster.masterMemory is %v: want 1GiB or more" $cluster.masterMemory) }}
 {{- end }}
 {{- range $name, $policy := dict "cluster.policy" $cluster.policy "storageClass.parameters.policy" .Values.storageClass.parameters.policy }}
   {{- if and $policy (not (regexMatch "(?i)^(copies=[1-5]|ec=([2-9]|1[0-6])\\+[1-4])$" (toString $policy | nospace))) }}
@@ -66,6 +48,11 @@
   {{- if and .enabled (not .open) (not (and .certificateSecret .serverName)) (or $own $.Values.s3.enabled) }}
     {{- fail "Prometheus must be able to read the metrics: set monitoring.certificateSecret and monitoring.serverName from 'dfs auth certificate', or monitoring.open=true" }}
   {{- end }}
+{{- end }}
+
+{{- /* An install with a broken class may serve other classes, so only a new one is refused. helm template cannot tell them apart. */}}
+{{- with include "dfs.classMistakes" . | trim }}
+  {{- if and $.Release.IsInstall (lookup "v1" "Namespace" "" "kube-system") }}{{ fail . }}{{ end }}
 {{- end }}
 
 {{- /* The checks below spare helm a failed release. In helm template lookup finds nothing, and policy.yaml refuses the change. */}}

@@ -57,10 +57,10 @@ spec:
   podManagementPolicy: Parallel
   {{- include "dfs.pods" (list . "master" $cluster) | nindent 2 }}
       {{- include "dfs.daemon" (list . "master" 7400) | nindent 6 }}
-          {{- $own := list "--dir=/var/lib/dfs/master" (printf "--path=%s" $cluster.path) (printf "--policy=%s" $cluster.policy) (printf "--s3=%t" .Values.s3.enabled) }}
-          {{- $flags := list (printf "--expected=%v" $cluster.masters) (printf "--memory=%s" (include "dfs.size" $cluster.masterMemory)) }}
+          {{- $own := list "--dir=/var/lib/dfs/master" (include "dfs.masterDir" . | printf "--dir-on-node=%s") (printf "--path=%s" $cluster.path) (printf "--policy=%s" $cluster.policy) (printf "--s3=%t" .Values.s3.enabled) }}
+          {{- $flags := list (printf "--expected=%v" $cluster.masters) (printf "--memory=%s" (include "dfs.memory" (list . "master"))) }}
           command: {{ concat (list "dfs-csi" "master") $own (list "--") $flags $cluster.masterArgs | toJson }}
-          resources: {{ include "dfs.resources" (list $cluster.masterResources $cluster.masterMemory) }}
+          resources: {{ include "dfs.resources" (list . "master") }}
           volumeMounts: [{name: master, mountPath: /var/lib/dfs/master}, {name: tmp, mountPath: /tmp}, {name: state, mountPath: {{ quote $state }}}]
       volumes:
         - {name: state, hostPath: {path: {{ quote $state }}, type: DirectoryOrCreate}}
@@ -92,14 +92,16 @@ spec:
           command: {{ concat (list "dfs-csi" "chunk") $dirs (list "--") $cluster.chunkArgs | toJson }}
           resources: {{ toJson $cluster.chunkResources }}
           volumeMounts: {{ concat $mounts (list (dict "name" "tmp" "mountPath" "/tmp") (dict "name" "state" "mountPath" $state)) | toJson }}
-      # Only this container sees the master's folder, which has the key of the authority.
+      # Only this container sees the master's folder, which has the key of the authority, and the node's /etc.
       initContainers:
         - name: survey
           {{- include "dfs.image" . | nindent 10 }}
           {{- include "dfs.confined" 0 | nindent 10 }}
-          command: {{ concat (list "dfs-csi" "survey" "--master-dir=/master") $dirs | toJson }}
-          volumeMounts: {{ append $mounts (dict "name" "master" "mountPath" "/master" "readOnly" true) | toJson }}
+          command: {{ concat (list "dfs-csi" "survey" "--master-dir=/master" "--fstab=/node-etc/fstab" (printf "--state-dir=%s" $state)) $dirs | toJson }}
+          {{- $read := list (dict "name" "master" "mountPath" "/master" "readOnly" true) (dict "name" "etc" "mountPath" "/node-etc" "readOnly" true) }}
+          volumeMounts: {{ concat $mounts $read (list (dict "name" "state" "mountPath" $state)) | toJson }}
       volumes:
+        - {name: etc, hostPath: {path: /etc, type: Directory}} # not the fstab alone, because some systems have none
         - {name: state, hostPath: {path: {{ quote $state }}, type: DirectoryOrCreate}}
         {{- range $i, $disk := $disks }}
         - {name: disk-{{ $i }}, hostPath: {path: {{ printf "%s/chunk" $disk | quote }}, type: DirectoryOrCreate}}

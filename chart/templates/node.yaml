@@ -25,7 +25,7 @@ spec:
             - {{ printf "--masters=%s" (include "dfs.masters" .) | quote }}
             - {{ printf "--kubelet-dir=%s" (clean $node.kubeletDir) | quote }}
             - --state-dir=/var/lib/dfs-csi
-            - --memory={{ include "dfs.size" $node.memory }}
+            - --memory={{ include "dfs.memory" (list . "node") }}
             - --ready-file=/tmp/ready
             - --log-level={{ .Values.logLevel }}
             {{- if $node.diskCache }}
@@ -39,7 +39,7 @@ spec:
           env: [{name: DFS_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
           # It never gives up: the plugin may wait for the controller or the keeper.
           startupProbe: {exec: {command: [dfs-csi, probe, --file=/tmp/ready]}, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 1000000}
-          resources: {{ include "dfs.resources" (list $node.resources $node.memory) }}
+          resources: {{ include "dfs.resources" (list . "node") }}
           volumeMounts:
             - {name: kubelet, mountPath: {{ clean $node.kubeletDir | quote }}, mountPropagation: Bidirectional}
             - {name: state, mountPath: /var/lib/dfs-csi}

@@ -14,7 +14,7 @@ spec:
       # No daemon stops for a rollout until these have passed.
       initContainers:
         {{- range $name, $flags := dict
-          "master" (prepend $cluster.masterArgs (printf "--memory=%s" (include "dfs.size" $cluster.masterMemory)))
+          "master" (prepend $cluster.masterArgs (printf "--memory=%s" (include "dfs.memory" (list . "master"))))
           "chunk" (prepend $cluster.chunkArgs (printf "--masters=%s" (include "dfs.masters" .))) }}
         - name: check-{{ $name }}
           {{- include "dfs.image" $ | nindent 10 }}

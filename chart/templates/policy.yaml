@@ -32,3 +32,27 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: {{ $name }}}
 spec: {policyName: {{ $name }}, validationActions: [Deny]}
+{{- if include "dfs.own" . }}
+---
+# kubectl scale sends an object without the labels and annotations that the policy above reads.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: scale.{{ $name }}}
+spec:
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    objectSelector: {}
+    resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets/scale], resourceNames: [{{ .Release.Name }}-master], scope: "*"}]
+  validations:
+    - expression: "object.?spec.?replicas.orValue(0) >= oldObject.?spec.?replicas.orValue(0)"
+      message: >-
+        with fewer pods the masters can lose their majority. First run
+        'kubectl annotate --namespace {{ .Release.Namespace }} statefulset {{ .Release.Name }}-master dfs.io/shrink-to=NUMBER', and then lower cluster.masters
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: scale.{{ $name }}}
+spec: {policyName: scale.{{ $name }}, validationActions: [Deny]}
+{{- end }}

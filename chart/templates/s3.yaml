@@ -28,7 +28,7 @@ spec:
             - --advertise={{ .Release.Name }}-s3.{{ .Release.Namespace }}.svc
             - --admin-listen=:7680
             - --admin-open={{ and .Values.monitoring.enabled .Values.monitoring.open }}
-            - --dir=/tmp/keys
+            - --dir=/keys
             - --log-level={{ .Values.logLevel }}
             - {{ empty $s3.tlsSecret | ternary "--plain-http" "--tls-certificate=/tls/tls-combined.pem" }}
             {{- with $s3.trustedProxies }}
@@ -43,11 +43,13 @@ spec:
           resources: {{ toJson $s3.resources }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            - {name: keys, mountPath: /keys}
             {{- if $s3.tlsSecret }}
             - {name: tls, mountPath: /tls}
             {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: keys, emptyDir: {medium: Memory}} # the key ends with the pod, and stays on no disk
         {{- with $s3.tlsSecret }}
         - {name: tls, secret: {secretName: {{ quote . }}}}
         {{- end }}
