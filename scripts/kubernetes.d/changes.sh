@@ -82,7 +82,7 @@ begin_anew() {
   local name
   await 300 no_volumes
   if helm status dfs --namespace storage >/dev/null 2>&1; then uninstall; fi
-  kubectl create namespace storage --dry-run=client --output json | apply 2>/dev/null
+  make_namespace
   gone secrets --all --namespace storage
   kubectl label nodes --all csi.dfs.io/{master,storage}- >/dev/null
   for name in $(node_names); do on "$name" rm -rf /srv/dfs /var/lib/dfs-csi; done
@@ -92,10 +92,15 @@ render() { chart template dfs storage --set 'cluster.disks={/srv/dfs,/srv/second
 synchronize() { render "$@" | kubectl apply --server-side --force-conflicts --filename - >/dev/null; }
 
 step_gitops() {
-  local before
+  local before leader
   begin_anew
+  on node-2 sh -c 'echo tmpfs /srv/second tmpfs size=4g >>/etc/fstab'
   on node-3 sh -c 'mkdir -p /srv/second && mount -t tmpfs -o size=4g tmpfs /srv/second'
   synchronize
+  await 400 says 'DISK_UNREADABLE.*node-2' admin status
+  expect 'files in the folder of a disk that was never mounted' "$(ls -A "$work/node-2/srv/second/chunk")" ''
+  on node-2 mount /srv/second
+  ours delete pod "$(pod_of chunk node-2)" >/dev/null
   whole
   { claim steady ReadWriteMany 1Gi && pod a node-1 steady; } | apply
   running a
@@ -110,7 +115,11 @@ step_gitops() {
   writes a
 
   say 'fewer masters'
+  leader=$(admin status --output json | jq -r .leader)
+  kubectl cordon "$leader" >/dev/null
   from_manual 'Change the number of masters'
+  await 60 says '^$' field node "$leader" '.metadata.labels.csi\.dfs\.io/master'
+  kubectl uncordon "$leader" >/dev/null
   synchronize --set-string image.tag=2 --set cluster.masters=1
   await 400 says '^ok: node-.;' daemons
   all_ready
@@ -131,16 +140,30 @@ step_released() {
   local name
   begin_anew
   for name in $(node_names); do on "$name" ctr --namespace k8s.io images import --local "$tools/release/released.tar"; done >/dev/null
-  chart_folder=$tools/release/source/chart install_own --set image.repository=released --set-string image.tag=test --wait --timeout 600s
+  render --show-only templates/priority.yaml | kubectl create --dry-run=client --output json --filename - |
+    jq 'select(.kind == "ResourceQuota") | .metadata.name = "released"' | apply # that chart has none
+  chart_folder=$tools/release/source/chart install_own --set image.repository=released,node.resources.limits.memory=512Mi --set-string image.tag=test --wait --timeout 600s
   write_files
   { claim steady ReadWriteMany 1Gi && pod a node-1 steady '.restartPolicy = "Never" |
     .containers[0].command = ["sh", "-ec", "exec 3>/steady/log; while :; do date >&3; sync /steady/log; sleep 1; done"]'; } | apply
   running a
-  chart upgrade dfs storage --reuse-values --set image.repository=dfs --wait --timeout 900s >/dev/null
+  says '--memory=384MiB' chart upgrade dfs storage --reuse-values --dry-run=server
+  chart upgrade dfs storage "$(grep -m 1 -Eo -- '--[a-z-]+-values' "$repository/docs/manual/kubernetes.md")" --set image.repository=dfs --wait --timeout 900s >/dev/null
   whole
+  expect 'a new default' "$(field --namespace storage pod dfs-master-0 .spec.priorityClassName)" system-node-critical
+  expect "the master's request" "$(field --namespace storage pod dfs-master-0 '.spec.containers[0].resources.requests.memory')" 256Mi
   writes a
   can_spare_a_node
   for name in $(node_names); do expect "the label of $name" "$(storage_of "$name")" true; done
   read_files node-2
+
+  say 'a rollback'
+  await 60 says 'owns its folder' admin auth log # a row that the older masters do not know
+  helm rollback dfs --namespace storage >/dev/null
+  rolled_out storage statefulset/dfs-master daemonset/dfs-{chunk,node,keeper} deployment/dfs-controller
+  writes a
+  provisions after-rollback node-2
+  read_files node-3
+  ours exec dfs-master-0 -- dfs check >/dev/null
   clear_away
 }

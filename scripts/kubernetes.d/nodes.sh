@@ -170,6 +170,27 @@ start_node() { # NUMBER
   ip route add "$pods.$(($1 * 32))/27" via "$(address_of "$1")"
 }
 
+# strict_admission refuses privileged pods as Talos does, and critical pods without a quota as GKE does.
+strict_admission() {
+  cat <<YAML
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+  - name: PodSecurity
+    configuration:
+      apiVersion: pod-security.admission.config.k8s.io/v1
+      kind: PodSecurityConfiguration
+      defaults: {enforce: baseline}
+      exemptions: {namespaces: [default, other, twin]}
+  - name: ResourceQuota
+    configuration:
+      apiVersion: apiserver.config.k8s.io/v1
+      kind: ResourceQuotaConfiguration
+      limitedResources:
+        - {resource: pods, matchScopes: [{scopeName: PriorityClass, operator: In, values: [system-node-critical, system-cluster-critical]}]}
+YAML
+}
+
 run_control_plane() {
   local name
   hostname control && HOSTNAME=control
@@ -183,10 +204,12 @@ run_control_plane() {
   openssl ecparam -name prime256v1 -genkey -noout -out "$work/accounts.key"
   account admin admin system:masters
   for name in node-{1..7}; do account "$name" "system:node:$name" system:nodes; done
+  strict_admission >/run/admission.yaml
   daemon etcd --data-dir /run/etcd
   daemon kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $control --secure-port 443 --service-cluster-ip-range $services.0/24 \
     --tls-cert-file "$work/api.crt" --tls-private-key-file "$work/api.key" --token-auth-file "$work/tokens" --authorization-mode Node,RBAC \
     --service-account-key-file "$work/accounts.key" --service-account-signing-key-file "$work/accounts.key" --service-account-issuer https://kubernetes.default.svc \
+    --admission-control-config-file /run/admission.yaml \
     --allow-privileged --enable-admission-plugins NodeRestriction --kubelet-preferred-address-types InternalIP --enable-priority-and-fairness=false
   for name in $(node_names); do start_node "${name#node-}"; done
   await 300 kubectl get --raw /readyz

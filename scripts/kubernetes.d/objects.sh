@@ -84,9 +84,15 @@ all_ready() {
 
 small_reserve='cluster.chunkArgs={--reserve=1GiB}' # the machine's disk may be fuller than a kubelet likes
 
+# make_namespace runs the manual's commands for it.
+make_namespace() {
+  kubectl get namespace storage >/dev/null 2>&1 || grep -E '^kubectl (create|label) namespace' "$repository/docs/manual/kubernetes.md" | bash -e >/dev/null
+}
+
 # install_own FLAGS... installs the chart with a cluster on the nodes' disks.
 install_own() {
   local small=()
+  make_namespace
   (($(cat "$work/nodes") >= 3)) || small=(--set 'cluster.masters=1,cluster.policy=copies=1')
   chart install dfs storage --set 'cluster.disks={/srv/dfs}' --set "$small_reserve" "${small[@]}" "$@" >"$work/notes"
 }

@@ -84,7 +84,7 @@ replace_nodes() {
 }
 grep_pods_on() { ours get pods --field-selector "spec.nodeName=$1" --output name | grep .; }
 
-node_certificates() { admin auth list --output json | jq -r '[.certificates[] | select(.role == "node").name] | sort | join(" ")'; }
+certificates() { admin auth list --output json | jq -r --arg role "$1" '[.certificates[] | select(.role == $role and (.revoked | not)).name] | sort | join(" ")'; }
 
 step_pool() {
   write_files
@@ -93,7 +93,8 @@ step_pool() {
   drain node-4
   scrap node-4
   whole
-  await 180 says '^node-1 node-2 node-3$' node_certificates
+  await 180 says '^node-1 node-2 node-3$' certificates node
+  await 180 says '^node-1 node-2 node-3 node-4$' certificates chunk # the last may still come back with its disks
 }
 replace_nodes_and_read() { replace_nodes; read_files node-3; }
 

@@ -39,9 +39,14 @@ step_values() {
   fails 'size with a unit' chart template dfs storage --set "$own,node.memory=2"
   fails 'too few' chart install dfs storage --dry-run=server --set "$own,cluster.masters=5"
   fails 'want 128MiB' chart template dfs storage --set "$own,node.memory=64MiB"
-  fails 'make the limit twice' chart template dfs storage --set "$own,node.resources.limits.memory=256Mi"
-  fails 'nolock.*does not know' chart template dfs storage --set "$own,storageClass.mountOptions={noatime,nolock}"
-  fails 'tag in quotes' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.10}')
+  fails 'want 1GiB' chart template dfs storage --set "$own,cluster.masterMemory=512MiB"
+  fails 'nolock.*does not know' chart install dfs storage --dry-run=server --set "$own,storageClass.mountOptions={noatime,nolock}"
+  # An install of 0.3.0 can work with these.
+  says 'warnings: .*nolock.*does not know' chart template dfs storage --set "$own,storageClass.mountOptions={noatime,nolock}"
+  says 'warnings: .*tag in quotes' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.10}')
+  says 'image: "dfs:1.5"' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.5}')
+  says '--memory=192MiB' chart template dfs storage --set "$own,node.resources.limits.memory=256Mi"
+  says '"memory":"953Mi"' chart template dfs storage --set "$own,cluster.masterResources.limits.memory=1G"
   says 'trash: "off"' chart template dfs storage --set "$own,enabled=true" --values <(echo 'storageClass: {parameters: {trash: off}}')
   says '"memory":"1536Mi"' chart template dfs storage --set "$own,cluster.masterMemory=1.5G"
   says '"velero": "true"' chart template dfs storage --set "$own,snapshotClass.create=true,snapshotClass.labels.velero=true"
@@ -49,6 +54,13 @@ step_values() {
   says '--masters=a,b,c"' chart template dfs storage --set "existing={$token@a,b,c}"
   says '--memory=2GiB' chart template dfs storage --set 'cluster.disks=/srv/dfs,node.memory=2 Gi'
   says 'alert: DfsNoLeader' chart template dfs storage --set "$own,monitoring.enabled=true,monitoring.open=true" --api-versions monitoring.coreos.com/v1
+}
+
+# oom_score CONTAINER prints what the kubelet of node-1 has asked for. The machine may allow no process a negative score.
+oom_score() {
+  local ctr=(on node-1 ctr --namespace k8s.io containers) id
+  id=$("${ctr[@]}" list --quiet "labels.\"io.kubernetes.container.name\"==$1" | sed -n 1p)
+  "${ctr[@]}" info "$id" | jq -r '.Extensions[].value | @base64d | fromjson | .. | .oom_score_adj? // empty'
 }
 
 step_install() {
@@ -63,6 +75,8 @@ step_install() {
     expect "zone of $name" "$(jq -r --arg name "$name" '.servers[] | select(.name == $name).zone' <<<"$status")" "zone-${name#node-}"
   done
   fails 'cannot change' chart upgrade dfs storage --reuse-values --dry-run=server --set node.stateDir=/var/lib/other
+  fails 'lose their majority' ours scale statefulset dfs-master --replicas 0
+  for name in master chunk keeper; do expect "the OOM score of the $name" "$(oom_score $name)" -997; done
   kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
   says DfsServerDown field --namespace storage configmap dfs-rules .data
   says dfs-cluster.json field --namespace storage configmap dfs-boards .data
@@ -286,13 +300,21 @@ step_both() {
 
 acting_node() { field --namespace storage pod "$(field --namespace storage lease "$1" .spec.holderIdentity)" .spec.nodeName; } # LEASE
 
+# stateful NODE prints a StatefulSet with the claim held, whose next pod starts on that node.
+stateful() {
+  pod set "$1" held | jq '{apiVersion: "apps/v1", kind: "StatefulSet", metadata,
+    spec: {updateStrategy: {type: "OnDelete"}, selector: {matchLabels: .metadata}, template: {metadata: {labels: .metadata}, spec}}}'
+}
+
 # A node loses its network, with the controller, a master, a chunk server and a writer on it.
 step_dead() {
   local dead next=node-1 began
   dead=$(acting_node csi.dfs.io-controller)
   [[ $dead != "$next" ]] || next="node-2"
-  { claim moved ReadWriteOnce 1Gi && pod old "$dead" moved; } | apply
-  running old
+  { claim moved ReadWriteOnce 1Gi && pod old "$dead" moved && claim held ReadWriteOnce 1Gi && stateful "$dead"; } | apply
+  await 60 running old set-0
+  within set-0 'echo held >/held/f; sync /held/f /held'
+  stateful $next | apply
   within old 'echo old >/moved/log; sync /moved/log /moved'
   ip link set "$dead" nomaster && began=$SECONDS
   gone pod old --force --grace-period 0 2>/dev/null
@@ -300,6 +322,14 @@ step_dead() {
   running new
   echo "   the pod runs on another node after $((SECONDS - began)) s"
   within new 'echo new >>/moved/log; sync /moved/log'
+  kubectl wait --for condition=Ready=Unknown --timeout 120s "node/$dead" >/dev/null
+  expect "the node of a StatefulSet's pod" "$(field pod set-0 .spec.nodeName)" "$dead"
+  kubectl taint node "$dead" node.kubernetes.io/out-of-service=nodeshutdown:NoExecute >/dev/null
+  await 180 says "^$next$" field pod set-0 .spec.nodeName
+  running set-0
+  expect 'its file on the next node' "$(within set-0 'cat /held/f')" held
+  gone statefulset set
+  kubectl taint node "$dead" node.kubernetes.io/out-of-service- >/dev/null
   ip link set "$dead" master nodes
   await 300 fails '^0$' on "$dead" grep -c globalmount /proc/mounts
   await 300 admin status
