@@ -7,20 +7,6 @@ import (
 	"dfs/meta/row"
 )
 
-// Grows reports whether the leader has to find room in quotas for a command. Mounts do that for commits, and for what they
-// change in memory.
-func Grows(op Op) bool {
-	switch op := op.(type) {
-	case *Create, *CopyRange, *Recover, *Untrash:
-		return true
-	case *SetAttr:
-		return op.UID != nil || op.GID != nil
-	case *Rename:
-		return op.Parent.InTrash()
-	}
-	return false
-}
-
 // Growth returns what commands would add to quotas, if the state carried them out now.
 func (v View) Growth(commands []Command) (map[QuotaID]dfs.Use, error) {
 	g := Growth{}

@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"dfs"
 	"dfs/internal/format"
@@ -31,111 +30,6 @@ const ScaleLevel = 10
 // BaseLevel is the level that the leader gives every state by itself. It raises the state above it when something that
 // needs it is first used, or when an admin asks for it. So an upgrade alone can be undone.
 const BaseLevel = 5
-
-// LevelOf returns the level that a command needs, for itself or for one of its fields. A command that is not named
-// here needs level 1.
-func LevelOf(op Op) uint32 {
-	switch op := op.(type) {
-	case *SetLevel:
-		return max(2, op.Level)
-	case *SetConfig:
-		return 2
-	case *PutJob:
-		return 3
-	case *VoidLeases:
-		return 5
-	case *Draft, *Fill, *Splice, *Publish, *Unpublish, *Order:
-		return ObjectLevel
-	case *MakeVolume, *RemoveVolume, *ForgetVolume:
-		return VolumeLevel
-	case *EndArea:
-		return TrustLevel
-	case *SetPhase:
-		return ScaleLevel
-	case *PutEntries, *PutArea:
-		return 6
-	case *PutSchedule, *TrimSnapshot:
-		return areaLevel
-	case *PutSnapshot:
-		if op.Unflushed {
-			return TrustLevel
-		}
-		if op.Area != 0 {
-			return areaLevel
-		}
-		return 7
-	case *Recover:
-		if op.Above != 0 {
-			return areaLevel
-		}
-		return 7
-	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *CountQuota, *Refuse:
-		return 7
-	case *Repoint:
-		if slices.ContainsFunc(op.Rows, func(r Repointed) bool { return row.IsSeries(r.Extent) }) {
-			return ScaleLevel
-		}
-		return ExactLevel
-	case *PutHistoryLimit, *HoldSnapshot:
-		return ExactLevel
-	case *StartTreeJob, *BeginClone, *ContinueClone, *Prune, *StopTreeJob, *EndTreeJob:
-		return TreeJobLevel
-	case *PutQuota:
-		if op.Soft != (dfs.Use{}) || op.Grace != 0 || op.ID.IsDefault() {
-			return 9
-		}
-		return 7
-	case *ReleaseTrashed:
-		return 9
-	case *Unlink:
-		return hiddenLevel(op.Parent)
-	case *Rmdir:
-		return hiddenLevel(op.Parent)
-	case *Rename:
-		return hiddenLevel(op.Parent)
-	case *CopyRange:
-		return hiddenLevel(op.From)
-	case *OpenSession:
-		if op.Area.IsHidden() {
-			return VolumeLevel
-		}
-		if op.Area != 0 {
-			return 6
-		}
-	case *Replay:
-		if op.Few {
-			return 4
-		}
-	case *SplitGroups:
-		return ScaleLevel
-	case *PutMap:
-		if slices.ContainsFunc(op.Acting, func(h Home) bool { return h.Seen != 0 }) {
-			return 5
-		}
-		level := uint32(1)
-		for i := range op.Servers {
-			level = max(level, row.ServerLevel(&op.Servers[i]))
-		}
-		return level
-	case *SetPolicy:
-		if op.KeepTimes {
-			return 2
-		}
-	case *Commit:
-		if slices.ContainsFunc(op.Files, func(f FileCommit) bool { return f.Move }) {
-			return 2
-		}
-	}
-	return 1
-}
-
-// hiddenLevel returns the level of a command that takes something from a hidden folder, if it does.
-func hiddenLevel(from dfs.Ino) uint32 {
-	if from.IsHidden() {
-		return 7
-	}
-	return 1
-}
 
 // A LevelError says that a command needs a higher level than the state has.
 type LevelError struct{ Needs, Has uint32 }

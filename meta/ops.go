@@ -18,6 +18,7 @@ type Command struct {
 // Op is what a command does: a pointer to one of the types in this file, which mirror dfs.log.v1 field by field.
 type Op interface {
 	apply(tx *tx) (Reply, error)
+	traits(f *Footprint) Traits
 }
 
 // Create makes an inode of any type: mkdir, mknod, symlink, open(O_CREAT), open(O_TMPFILE).

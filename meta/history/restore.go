@@ -503,7 +503,7 @@ func (r *recovery) sendProgress() error {
 
 // refusalOf names what the state has refused to remove or replace.
 func refusalOf(op meta.Op, errno dfs.Errno) error {
-	if _, victims, _ := lease.Footprint([]meta.Command{{Op: op}}); errno != dfs.OK && len(victims) > 0 {
+	if victims := lease.Footprint([]meta.Command{{Op: op}}).Victims; errno != dfs.OK && len(victims) > 0 {
 		return fmt.Errorf("%q: %w", victims[len(victims)-1].Name, errno)
 	}
 	return errno.Err()

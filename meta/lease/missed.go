@@ -76,7 +76,7 @@ func (t *Table) NoteChanged(commands []meta.Command) {
 	if t.missed.size == 0 {
 		return
 	}
-	names, _, _ := Footprint(commands)
+	names := Footprint(commands).Names
 	for _, n := range names {
 		t.missed.note(n)
 	}

@@ -6,15 +6,12 @@ import (
 	"slices"
 	"sync"
 
-	"dfs"
+	"dfs/meta"
 	"dfs/rpc"
 )
 
 // Name is a name in a folder.
-type Name struct {
-	Parent dfs.Ino
-	Name   string
-}
+type Name = meta.Name
 
 // nameLocks has a lock for each name that a change works on, or waits for. Names share none: a change may wait for long,
 // for a recall or for its turn.

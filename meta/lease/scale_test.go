@@ -185,13 +185,13 @@ func TestChangeWaitsOnlyForTheSameName(t *testing.T) {
 		}
 		var unlocks []func()
 		for i := range 3000 {
-			unlock, err := lock(Name{7, fmt.Sprint(i)}, Name{7, fmt.Sprint(i)})
+			unlock, err := lock(Name{Parent: 7, Name: fmt.Sprint(i)}, Name{Parent: 7, Name: fmt.Sprint(i)})
 			if err != nil {
 				t.Fatalf("name %d: %v", i, err)
 			}
 			unlocks = append(unlocks, unlock)
 		}
-		if _, err := lock(Name{8, "5"}, Name{7, "5"}, Name{6, "5"}); err == nil {
+		if _, err := lock(Name{Parent: 8, Name: "5"}, Name{Parent: 7, Name: "5"}, Name{Parent: 6, Name: "5"}); err == nil {
 			t.Error("two changes work on one name")
 		}
 		for _, unlock := range unlocks {

@@ -101,23 +101,3 @@ func entranceToProto(e meta.Entrance) *logpb.Entrance {
 func entranceFromProto(e *logpb.Entrance) meta.Entrance {
 	return meta.Entrance{Folder: dfs.Ino(e.Folder), Name: string(e.Name), Ino: dfs.Ino(e.Ino)}
 }
-
-// objectWeight is weight for the commands of S3.
-func objectWeight(op meta.Op) (n int) {
-	const extent = 48
-	switch op := op.(type) {
-	case *meta.Fill:
-		return extent * len(op.Extents)
-	case *meta.Publish:
-		n = 64 + len(op.Key) + len(op.If.Match) + len(op.If.NoneMatch) + len(op.Digest.ETag) + len(op.Digest.Checksum) + extent*len(op.Extents)
-		for _, x := range op.Xattrs {
-			n += 12 + len(x.Name) + len(x.Value)
-		}
-	case *meta.Unpublish:
-		n = 64 + len(op.Key) + len(op.If.Match) + len(op.If.NoneMatch)
-		for _, e := range op.Above {
-			n += 32 + len(e.Name)
-		}
-	}
-	return n
-}

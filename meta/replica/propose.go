@@ -76,62 +76,10 @@ func (n *Node) ProposeIn(ctx context.Context, term uint64, commands []meta.Comma
 	}
 }
 
-// weight returns the approximate size of commands in the log. If it counted too little, an entry might not fit in a
-// message.
-func weight(commands []meta.Command) int {
-	n := 0
+// weight returns the approximate size of commands in the log.
+func weight(commands []meta.Command) (n int) {
 	for i := range commands {
-		n += 128 + 5*len(commands[i].Cred.Groups)
-		switch op := commands[i].Op.(type) {
-		case *meta.Commit:
-			n += commitWeight(op)
-		case *meta.Fill, *meta.Publish, *meta.Unpublish:
-			n += objectWeight(op)
-		case *meta.Replay:
-			n += commitWeight(&op.Commit)
-		case *meta.Access:
-			n += 24 * len(op.Inodes)
-		case *meta.PutLocks:
-			n += 80 * len(op.Locks)
-		case *meta.SetPresent:
-			n += 9 * (len(op.Have) + len(op.Lack))
-		case *meta.DropChunks:
-			n += 9 * len(op.Chunks)
-		case *meta.FreeTrash:
-			n += 9 * len(op.Inodes)
-		case *meta.Untrash:
-			n += len(op.Name)
-		case *meta.Recover:
-			n += len(op.Name)
-		case *meta.StartTreeJob:
-			n += len(op.Name) + len(op.Path)
-		case *meta.Prune:
-			for _, e := range op.Entries {
-				n += 24 + len(e.Name)
-			}
-		case *meta.StopTreeJob:
-			n += len(op.Error)
-		case *meta.EndTreeJob:
-			n += len(op.Name) + len(op.Error)
-		case *meta.PutJob:
-			n += len(op.Job.Path) + len(op.Job.Error) + 20*len(op.Job.Places)
-		case *meta.PutEntries:
-			for j := range op.Entries {
-				n += 32 + len(op.Entries[j].Value)
-			}
-		case *meta.PutArea:
-			for j := range op.Entries {
-				n += 24 + len(op.Entries[j].Name)
-			}
-		case *meta.SetXattr:
-			n += len(op.Name) + len(op.Value)
-		case *meta.Create:
-			n += len(op.Name) + len(op.Target)
-		case *meta.Rename:
-			n += len(op.Name) + len(op.NewName)
-		case *meta.PutMap:
-			n += 128*len(op.Servers) + 64*len(op.Acting)
-		}
+		n += 128 + 5*len(commands[i].Cred.Groups) + meta.TraitsOf(commands[i].Op).Bytes
 	}
 	return n
 }
@@ -202,14 +150,6 @@ func (n *Node) proposeBatch(batch []*proposal, commands []meta.Command) error {
 		return ErrBusy // or while leadership is handed over
 	}
 	return err
-}
-
-func commitWeight(op *meta.Commit) int {
-	n := 256 * len(op.Chunks)
-	for _, f := range op.Files {
-		n += 64 + 40*(len(f.Extents)+len(f.Was))
-	}
-	return n
 }
 
 func later(a, b dfs.Time) dfs.Time {

@@ -45,7 +45,7 @@ func (m *mutation) confine(ctx context.Context) error {
 	if within == 0 {
 		return nil
 	}
-	_, _, inos := lease.Footprint(m.commands)
+	inos := lease.Footprint(m.commands).Inodes
 	for i := range m.commands {
 		switch op := m.commands[i].Op.(type) {
 		case *meta.SetLock:

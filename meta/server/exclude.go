@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/lease"
 )
@@ -13,7 +12,8 @@ import (
 // exclude begins changes by a session that it did not make under leases. Until done, no other session has a lease
 // on the returned inodes, except a page lease on a file whose bytes stay.
 func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
-	names, victims, inos := lease.Footprint(commands)
+	changed := lease.Footprint(commands)
+	names, victims, inos := changed.Names, changed.Victims, changed.Inodes
 	if len(commands) == 1 {
 		for _, f := range l.leases.StripedCommits(&commands[0]) {
 			inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return ino == f.Ino })
@@ -25,7 +25,10 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	if err := l.recallUnsent(ctx, session, inos...); err != nil {
 		return nil, nil, err
 	}
-	same := sameBytes(commands, inos)
+	same := slices.DeleteFunc(slices.Clone(inos), func(ino dfs.Ino) bool {
+		_, written := slices.BinarySearch(changed.Written, ino)
+		return written
+	})
 	if inos, err = l.withWanted(inos, wanted); err != nil {
 		return nil, nil, err
 	}
@@ -33,7 +36,7 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	if err != nil {
 		return nil, nil, err
 	}
-	guard := slices.ContainsFunc(commands, guards)
+	guard := slices.ContainsFunc(commands, func(c meta.Command) bool { return meta.TraitsOf(c.Op).Guards })
 	if err := l.leases.ChangeKeeping(ctx, session, inos, same, guard); err != nil {
 		unlock()
 		return nil, nil, err
@@ -101,46 +104,4 @@ func (l *leadership) withWanted(inos []dfs.Ino, wanted []uint64) (all []dfs.Ino,
 	})
 	slices.Sort(all)
 	return slices.Compact(all), l.s.failure(err)
-}
-
-// guards reports whether a command may change permissions.
-func guards(c meta.Command) bool {
-	switch op := c.Op.(type) {
-	case *meta.SetAttr:
-		return op.Mode != nil || op.UID != nil || op.GID != nil
-	case *meta.SetXattr:
-		return op.Name == dfs.XattrAccessACL
-	case *meta.RemoveXattr:
-		return op.Name == dfs.XattrAccessACL
-	case *meta.Recover:
-		return op.Into != 0
-	}
-	return false
-}
-
-// sameBytes returns those of the inodes whose bytes and size the commands leave as they are.
-func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
-	written := map[dfs.Ino]bool{}
-	for i := range commands {
-		switch op := commands[i].Op.(type) {
-		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
-		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob, *meta.MakeVolume, *meta.RemoveVolume:
-		case *meta.SetAttr:
-			if op.Size != nil {
-				written[lease.Present(op.Ino)] = true
-			}
-		case *meta.SetXattr:
-			if op.Name == access.ProtectionsXattr { // mounts must write back their mappings while they may
-				written[lease.Present(op.Ino)] = true
-			}
-		case *meta.CopyRange:
-			written[lease.Present(op.To)] = true
-		default:
-			_, _, all := lease.Footprint(commands[i : i+1])
-			for _, ino := range all {
-				written[ino] = true
-			}
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(inos), func(ino dfs.Ino) bool { return written[ino] })
 }

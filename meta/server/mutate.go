@@ -184,21 +184,10 @@ func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
 	m.advice = done()
 	m.l.leases.NoteChanged(m.commands)
-	if slices.ContainsFunc(commands, changesFiles) {
+	if slices.ContainsFunc(commands, func(c meta.Command) bool { return !meta.TraitsOf(c.Op).Quiet }) {
 		m.l.history.NoteChange()
 	}
 	return replies, m.l.s.failure(err)
-}
-
-// changesFiles reports whether a command may change what a snapshot would have.
-func changesFiles(c meta.Command) bool {
-	switch op := c.Op.(type) {
-	case *meta.Access, *meta.GrantIDs, *meta.SetLock, *meta.PutLocks:
-		return false
-	case *meta.Commit:
-		return slices.ContainsFunc(op.Files, func(f meta.FileCommit) bool { return !f.Move })
-	}
-	return true
 }
 
 // change carries out changes of names and attributes that the leader makes for an admin or a user.
@@ -294,11 +283,7 @@ const (
 // believable reports whether a change may be dated so many seconds ago. The date of a removal decides when the trash frees
 // the file, so a mount with a wrong clock must not choose it.
 func believable(op meta.Op, ago int64) bool {
-	switch op.(type) {
-	case *meta.Unlink, *meta.Rmdir, *meta.Rename:
-		return ago >= -clockAhead && ago <= removalsLate
-	}
-	return ago >= -clockAhead
+	return ago >= -clockAhead && (ago <= removalsLate || !meta.TraitsOf(op).Ages)
 }
 
 // grantChanged gives the session leases on what it has changed, with attributes.

@@ -117,9 +117,8 @@ func (s *Server) withinSpace(ctx context.Context, commands []meta.Command) (allo
 	}
 	allowed, refused = make([]meta.Command, len(commands)), make([]bool, len(commands))
 	for i, c := range commands {
+		refused[i] = meta.TraitsOf(c.Op).Bulky
 		switch op := c.Op.(type) {
-		case *meta.Link, *meta.SetXattr, *meta.CopyRange:
-			refused[i] = true
 		case *meta.Create:
 			if refused[i], err = s.makes(ctx, op); err != nil {
 				return nil, nil, err

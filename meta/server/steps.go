@@ -97,7 +97,7 @@ func (s *stepper) hold(ctx context.Context) (end func()) {
 func (m *mutation) divide(ctx context.Context, commands []meta.Command) error {
 	l := m.l
 	if l.stepper.busy() {
-		_, _, inos := lease.Footprint(commands)
+		inos := lease.Footprint(commands).Inodes
 		if err := l.stepper.await(ctx, inos...); err != nil {
 			return err
 		}

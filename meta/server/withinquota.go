@@ -15,7 +15,7 @@ import (
 func needsRoom(c meta.Command) bool {
 	op, is := c.Op.(*meta.Create)
 	packs := is && op.Tmpfile && op.Excl && op.Parent == dfs.RootIno && op.Mode == dfs.TypeFile && c.Cred.UID == 0
-	return meta.Grows(c.Op) && !packs
+	return meta.TraitsOf(c.Op).Grows && !packs
 }
 
 // lockWithinQuotas is lock, and reserves what the commands add to quotas. It refuses them if there is no room.
@@ -45,7 +45,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 		return err
 	}
 	for i := range m.commands {
-		if c := &m.commands[i]; meta.Grows(c.Op) {
+		if c := &m.commands[i]; meta.TraitsOf(c.Op).Grows {
 			m.refuse(c)
 		}
 	}

@@ -234,7 +234,7 @@ func (t *Jobs) walk(ctx context.Context, fn func(meta.View) error) error {
 func (t *Jobs) change(ctx context.Context, cred dfs.Cred, op meta.Op) (meta.Reply, error) {
 	command := meta.Command{Cred: cred, Op: op}
 	// The recalls come first, because the locks of many names would stop unrelated changes while a mount is slow.
-	_, _, inos := lease.Footprint([]meta.Command{command})
+	inos := lease.Footprint([]meta.Command{command}).Inodes
 	if err := t.term.Leases.ChangeKeeping(ctx, 0, inos, inos, false); err != nil {
 		return meta.Reply{}, err
 	}

@@ -1,0 +1,346 @@
+package meta
+
+import (
+	"slices"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/meta/row"
+)
+
+// Traits is what the leader must know of a command before it proposes it. A command without them does not compile.
+type Traits struct {
+	Level  uint32 // the format level that it needs, for itself or for one of its fields
+	Bytes  int    // of its lists and texts in the log, roughly. If it counted too few, an entry might not fit in a message
+	Grows  bool   // the leader finds room in quotas for it. Mounts do that for commits, and for what they change in memory
+	Bulky  bool   // it only adds rows, so masters with full disks refuse it. Create and Commit depend on the state
+	Guards bool   // it may change permissions
+	Ages   bool   // its date decides when the trash frees a file
+	Quiet  bool   // a client sends it, and it changes nothing that a snapshot would have
+}
+
+// TraitsOf returns the traits of a command.
+func TraitsOf(op Op) Traits { return op.traits(nil) }
+
+// LevelOf returns Traits.Level.
+func LevelOf(op Op) uint32 { return op.traits(nil).Level }
+
+// Name is a name in a folder.
+type Name struct {
+	Parent dfs.Ino
+	Name   string
+}
+
+// Footprint is what commands change that a client may have cached. A nil one notes nothing, so TraitsOf allocates nothing.
+type Footprint struct {
+	Names   []Name
+	Victims []Name // those of Names whose inodes change too
+	Inodes  []dfs.Ino
+	Written []dfs.Ino // those of Inodes whose bytes or size may change
+}
+
+// Add adds the footprint of a command.
+func (f *Footprint) Add(op Op) { op.traits(f) }
+
+func (f *Footprint) inode(ino dfs.Ino, written bool) {
+	if f == nil {
+		return
+	}
+	if f.Inodes = append(f.Inodes, ino); written {
+		f.Written = append(f.Written, ino)
+	}
+}
+
+// name notes a name with its folder, and further inodes whose bytes stay.
+func (f *Footprint) name(folder dfs.Ino, name string, inos ...dfs.Ino) {
+	if f != nil {
+		f.Names, f.Inodes = append(f.Names, Name{folder, name}), append(append(f.Inodes, folder), inos...)
+	}
+}
+
+func (f *Footprint) victim(folder dfs.Ino, name string) {
+	if f.name(folder, name); f != nil {
+		f.Victims = append(f.Victims, Name{folder, name})
+	}
+}
+
+func (f *Footprint) spot(s *Spot) {
+	if f != nil {
+		for _, name := range s.Names() {
+			f.victim(s.Folder, name)
+		}
+	}
+}
+
+// levelIf returns the level that a field needs if it is used.
+func levelIf(used bool, level uint32) uint32 {
+	if used {
+		return level
+	}
+	return 1
+}
+
+// loggedExtent is the size of an extent of S3 in the log.
+const loggedExtent = 48
+
+// Names and attributes.
+
+func (o *Create) traits(f *Footprint) Traits {
+	f.name(o.Parent, o.Name)
+	return Traits{Level: 1, Bytes: len(o.Name) + len(o.Target), Grows: true}
+}
+
+func (o *Link) traits(f *Footprint) Traits {
+	f.name(o.Parent, o.Name, o.Ino)
+	return Traits{Level: 1, Bytes: len(o.Name), Bulky: true}
+}
+
+func (o *Unlink) traits(f *Footprint) Traits {
+	f.victim(o.Parent, o.Name)
+	return Traits{Level: levelIf(o.Parent.IsHidden(), 7), Bytes: len(o.Name), Ages: true}
+}
+
+func (o *Rmdir) traits(f *Footprint) Traits { return (*Unlink)(o).traits(f) }
+
+func (o *Rename) traits(f *Footprint) Traits {
+	f.victim(o.Parent, o.Name)
+	f.victim(o.NewParent, o.NewName)
+	return Traits{Level: levelIf(o.Parent.IsHidden(), 7), Bytes: len(o.Name) + len(o.NewName), Grows: o.Parent.InTrash(), Ages: true}
+}
+
+func (o *SetAttr) traits(f *Footprint) Traits {
+	f.inode(o.Ino, o.Size != nil)
+	owner := o.UID != nil || o.GID != nil
+	return Traits{Level: 1, Grows: owner, Guards: owner || o.Mode != nil}
+}
+
+func (o *SetXattr) traits(f *Footprint) Traits {
+	f.inode(o.Ino, o.Name == access.ProtectionsXattr) // mounts must write back their mappings while they may
+	return Traits{Level: 1, Bytes: len(o.Name) + len(o.Value), Bulky: true, Guards: o.Name == dfs.XattrAccessACL}
+}
+
+func (o *RemoveXattr) traits(f *Footprint) Traits {
+	f.inode(o.Ino, false)
+	return Traits{Level: 1, Bytes: len(o.Name), Guards: o.Name == dfs.XattrAccessACL}
+}
+
+func (o *SetPolicy) traits(f *Footprint) Traits {
+	f.inode(o.Ino, false)
+	return Traits{Level: levelIf(o.KeepTimes, 2)}
+}
+
+func (o *Access) traits(*Footprint) Traits {
+	return Traits{Level: 1, Bytes: 24 * len(o.Inodes), Quiet: true}
+}
+
+// Bytes of files.
+
+func (o *Commit) traits(f *Footprint) Traits {
+	t := Traits{Level: 1, Bytes: 256 * len(o.Chunks), Quiet: true}
+	for i := range o.Files {
+		c := &o.Files[i]
+		if t.Bytes += 64 + 40*(len(c.Extents)+len(c.Was)); c.Move { // a move changes nothing that a program sees
+			t.Level = 2
+			continue
+		}
+		f.inode(c.Ino, true)
+		t.Quiet = false
+	}
+	return t
+}
+
+func (o *Replay) traits(*Footprint) Traits {
+	return Traits{Level: levelIf(o.Few, 4), Bytes: o.Commit.traits(nil).Bytes}
+}
+
+func (o *Fallocate) traits(f *Footprint) Traits {
+	f.inode(o.Ino, true)
+	return Traits{Level: 1}
+}
+
+func (o *CopyRange) traits(f *Footprint) Traits {
+	f.inode(o.From, false)
+	f.inode(o.To, true)
+	return Traits{Level: levelIf(o.From.IsHidden(), 7), Grows: true, Bulky: true}
+}
+
+func (o *Repoint) traits(*Footprint) Traits {
+	series := slices.ContainsFunc(o.Rows, func(r Repointed) bool { return row.IsSeries(r.Extent) })
+	return Traits{Level: max(ExactLevel, levelIf(series, ScaleLevel))}
+}
+
+// Sessions and locks.
+
+func (o *OpenSession) traits(*Footprint) Traits {
+	return Traits{Level: max(levelIf(o.Area != 0, 6), levelIf(o.Area.IsHidden(), VolumeLevel))}
+}
+
+func (o *PutLocks) traits(*Footprint) Traits {
+	return Traits{Level: 1, Bytes: 80 * len(o.Locks), Quiet: true}
+}
+
+func (*SetLock) traits(*Footprint) Traits      { return Traits{Level: 1, Quiet: true} }
+func (*GrantIDs) traits(*Footprint) Traits     { return Traits{Level: 1, Quiet: true} }
+func (*CloseSession) traits(*Footprint) Traits { return Traits{Level: 1} }
+func (*Reap) traits(*Footprint) Traits         { return Traits{Level: 1} }
+func (*VoidLeases) traits(*Footprint) Traits   { return Traits{Level: 5} }
+func (*Refuse) traits(*Footprint) Traits       { return Traits{Level: 7} }
+func (*SetPhase) traits(*Footprint) Traits     { return Traits{Level: ScaleLevel} }
+
+// The cluster.
+
+func (o *PutMap) traits(*Footprint) Traits {
+	level := levelIf(slices.ContainsFunc(o.Acting, func(h Home) bool { return h.Seen != 0 }), 5)
+	for i := range o.Servers {
+		level = max(level, row.ServerLevel(&o.Servers[i]))
+	}
+	return Traits{Level: level, Bytes: 128*len(o.Servers) + 64*len(o.Acting)}
+}
+
+func (o *PutEntries) traits(*Footprint) Traits {
+	t := Traits{Level: 6}
+	for i := range o.Entries {
+		t.Bytes += 32 + len(o.Entries[i].Value)
+	}
+	return t
+}
+
+func (o *SetPresent) traits(*Footprint) Traits {
+	return Traits{Level: 1, Bytes: 9 * (len(o.Have) + len(o.Lack))}
+}
+
+func (o *DropChunks) traits(*Footprint) Traits { return Traits{Level: 1, Bytes: 9 * len(o.Chunks)} }
+func (o *SetLevel) traits(*Footprint) Traits   { return Traits{Level: max(2, o.Level)} }
+func (*Bootstrap) traits(*Footprint) Traits    { return Traits{Level: 1} }
+func (*PutMaster) traits(*Footprint) Traits    { return Traits{Level: 1} }
+func (*RemoveMaster) traits(*Footprint) Traits { return Traits{Level: 1} }
+func (*SetConfig) traits(*Footprint) Traits    { return Traits{Level: 2} }
+func (*SplitGroups) traits(*Footprint) Traits  { return Traits{Level: ScaleLevel} }
+
+// Subvolumes, quotas, snapshots and trash.
+
+func (o *PutArea) traits(*Footprint) Traits {
+	t := Traits{Level: 6}
+	for i := range o.Entries {
+		t.Bytes += 24 + len(o.Entries[i].Name)
+	}
+	return t
+}
+
+func (o *PutQuota) traits(*Footprint) Traits {
+	return Traits{Level: max(7, levelIf(o.Soft != (dfs.Use{}) || o.Grace != 0 || o.ID.IsDefault(), 9))}
+}
+
+func (o *PutSnapshot) traits(*Footprint) Traits {
+	return Traits{Level: max(7, levelIf(o.Area != 0, areaLevel), levelIf(o.Unflushed, TrustLevel))}
+}
+
+func (o *Recover) traits(f *Footprint) Traits {
+	if f.inode(max(o.Folder, o.Into), true); o.Into == 0 {
+		f.name(o.Folder, o.Name)
+	}
+	return Traits{Level: max(7, levelIf(o.Above != 0, areaLevel)), Bytes: len(o.Name), Grows: true, Guards: o.Into != 0}
+}
+
+func (o *Untrash) traits(f *Footprint) Traits {
+	f.name(o.Folder, o.Name, o.Ino)
+	return Traits{Level: 7, Bytes: len(o.Name), Grows: true}
+}
+
+func (o *FreeTrash) traits(*Footprint) Traits     { return Traits{Level: 7, Bytes: 9 * len(o.Inodes)} }
+func (*RemoveSnapshot) traits(*Footprint) Traits  { return Traits{Level: 7} }
+func (*Sweep) traits(*Footprint) Traits           { return Traits{Level: 7} }
+func (*Purge) traits(*Footprint) Traits           { return Traits{Level: 7} }
+func (*PutTrashRule) traits(*Footprint) Traits    { return Traits{Level: 7} }
+func (*CountQuota) traits(*Footprint) Traits      { return Traits{Level: 7} }
+func (*ReleaseTrashed) traits(*Footprint) Traits  { return Traits{Level: 9} }
+func (*PutSchedule) traits(*Footprint) Traits     { return Traits{Level: areaLevel} }
+func (*TrimSnapshot) traits(*Footprint) Traits    { return Traits{Level: areaLevel} }
+func (*PutHistoryLimit) traits(*Footprint) Traits { return Traits{Level: ExactLevel} }
+func (*HoldSnapshot) traits(*Footprint) Traits    { return Traits{Level: ExactLevel} }
+func (*EndArea) traits(*Footprint) Traits         { return Traits{Level: TrustLevel} }
+
+// Jobs and volumes.
+
+func (o *PutJob) traits(*Footprint) Traits {
+	return Traits{Level: 3, Bytes: len(o.Job.Path) + len(o.Job.Error) + 20*len(o.Job.Places)}
+}
+
+func (o *StartTreeJob) traits(f *Footprint) Traits {
+	if o.Kind == JobRemove {
+		f.victim(o.Folder, o.Name)
+	}
+	return Traits{Level: TreeJobLevel, Bytes: len(o.Name) + len(o.Path)}
+}
+
+func (o *Prune) traits(f *Footprint) Traits {
+	t := Traits{Level: TreeJobLevel}
+	for _, e := range o.Entries {
+		f.name(e.Folder, e.Name, e.Ino)
+		t.Bytes += 24 + len(e.Name)
+	}
+	return t
+}
+
+func (o *StopTreeJob) traits(*Footprint) Traits {
+	return Traits{Level: TreeJobLevel, Bytes: len(o.Error)}
+}
+
+func (o *EndTreeJob) traits(f *Footprint) Traits {
+	if o.Top != 0 {
+		f.name(o.Folder, o.Name, o.Top)
+	}
+	return Traits{Level: TreeJobLevel, Bytes: len(o.Name) + len(o.Error)}
+}
+
+func (o *MakeVolume) traits(f *Footprint) Traits {
+	f.name(o.Volume.Folder, o.Volume.Name)
+	return Traits{Level: VolumeLevel}
+}
+
+func (o *RemoveVolume) traits(f *Footprint) Traits {
+	if o.Folder != 0 {
+		f.victim(o.Folder, o.Name)
+	}
+	return Traits{Level: VolumeLevel}
+}
+
+func (*BeginClone) traits(*Footprint) Traits    { return Traits{Level: TreeJobLevel} }
+func (*ContinueClone) traits(*Footprint) Traits { return Traits{Level: TreeJobLevel} }
+func (*ForgetVolume) traits(*Footprint) Traits  { return Traits{Level: VolumeLevel} }
+
+// S3. A mount may have a speculative lease on a draft.
+
+func (o *Fill) traits(f *Footprint) Traits {
+	f.inode(o.Ino, true)
+	return Traits{Level: ObjectLevel, Bytes: loggedExtent * len(o.Extents)}
+}
+
+func (o *Splice) traits(f *Footprint) Traits {
+	f.inode(o.Range.To, true)
+	return Traits{Level: ObjectLevel}
+}
+
+func (o *Publish) traits(f *Footprint) Traits {
+	if f.spot(&o.Spot); o.Drafted {
+		f.inode(o.Ino, true)
+	}
+	n := 64 + len(o.Key) + len(o.If.Match) + len(o.If.NoneMatch) + len(o.Digest.ETag) + len(o.Digest.Checksum) + loggedExtent*len(o.Extents)
+	for _, x := range o.Xattrs {
+		n += 12 + len(x.Name) + len(x.Value)
+	}
+	return Traits{Level: ObjectLevel, Bytes: n}
+}
+
+func (o *Unpublish) traits(f *Footprint) Traits {
+	n := 64 + len(o.Key) + len(o.If.Match) + len(o.If.NoneMatch)
+	for _, e := range o.Above {
+		f.victim(e.Folder, e.Name)
+		n += 32 + len(e.Name)
+	}
+	f.spot(&o.Spot)
+	return Traits{Level: ObjectLevel, Bytes: n}
+}
+
+func (*Draft) traits(*Footprint) Traits { return Traits{Level: ObjectLevel} }
+func (*Order) traits(*Footprint) Traits { return Traits{Level: ObjectLevel} }
