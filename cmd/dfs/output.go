@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dfs/internal/cli"
+	"dfs/internal/text"
 )
 
 // table is output for people. Only -o wide shows the columns after narrow, and -o name prints the first column.
@@ -95,10 +96,4 @@ func (t table) print(out io.Writer, wide bool) {
 	_ = w.Flush() // out is a terminal or a pipe: its loss shows as SIGPIPE
 }
 
-// count is "1 thing" or "2 things".
-func count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
+func count(n int, thing string) string { return text.Count(n, thing) }

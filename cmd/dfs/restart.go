@@ -37,7 +37,7 @@ stays down. An upgrade of the package runs this command.`,
 			if err := needServices(); err != nil {
 				return err
 			}
-			return g.restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
+			return g.link().restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
 		},
 	}
 	cmd.Flags().DurationVar(&patience, "wait", restartWait, "how long to wait before each restart, and after it")
@@ -45,7 +45,7 @@ stays down. An upgrade of the package runs this command.`,
 }
 
 // restartAll starts the daemons that have failed, and then restarts the others. These would wait for the first ones in vain.
-func (g *global) restartAll(ctx context.Context, services []machine.Service, out io.Writer, patience time.Duration) error {
+func (g *link) restartAll(ctx context.Context, services []machine.Service, out io.Writer, patience time.Duration) error {
 	var running []machine.Service
 	for _, service := range services {
 		switch {
@@ -80,23 +80,28 @@ func newSetupCheck() *cobra.Command {
 		Example: "  dfs setup check",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var errs []error
-			for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
-				if !exists(service.Settings) {
-					continue
-				}
-				err := service.Check(cmd.Context())
-				if errs = append(errs, err); err == nil {
-					fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistake\n", service.Settings)
-				}
-			}
-			if len(errs) == 0 {
-				fmt.Fprintln(cmd.OutOrStdout(), "no daemon is set up on this machine")
-			}
-			_, err := setupMasters()
-			return errors.Join(append(errs, err)...)
+			return checkAll(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
+}
+
+// checkAll names the mistakes in the settings of this machine.
+func checkAll(ctx context.Context, out io.Writer) error {
+	var errs []error
+	for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
+		if !exists(service.Settings) {
+			continue
+		}
+		err := service.Check(ctx)
+		if errs = append(errs, err); err == nil {
+			fmt.Fprintf(out, "%s has no mistake\n", service.Settings)
+		}
+	}
+	if len(errs) == 0 {
+		fmt.Fprintln(out, "no daemon is set up on this machine")
+	}
+	_, err := setupMasters()
+	return errors.Join(append(errs, err)...)
 }
 
 // checkSettings refuses to start a daemon with settings that it would ignore or refuse.
@@ -108,7 +113,7 @@ func checkSettings(ctx context.Context, service machine.Service) error {
 }
 
 // restart restarts a daemon in its turn.
-func (g *global) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
+func (g *link) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
 	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil {
 		return err
@@ -149,7 +154,7 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 
 // asDaemon returns the command with the masters of a daemon, and with the keys of a chunk server. On most machines root is
 // no admin.
-func (g *global) asDaemon(service machine.Service, settings machine.Variables) (_ *global, err error) {
+func (g *link) asDaemon(service machine.Service, settings machine.Variables) (_ *link, err error) {
 	daemon := *g
 	if daemon.masters == "" {
 		daemon.masters = settings["DFS_MASTERS"]
@@ -176,12 +181,12 @@ func chunkKeys(settings machine.Variables, dirs []string) (keys *auth.Ring, err 
 }
 
 // awaitTurn asks the leader until it has no reason to wait.
-func (g *global) awaitTurn(ctx context.Context, req *adminpb.RestartTurnRequest, out io.Writer, patience time.Duration) error {
+func (g *link) awaitTurn(ctx context.Context, req *adminpb.RestartTurnRequest, out io.Writer, patience time.Duration) error {
 	const every, sayEvery = time.Second, 10 * time.Second
 	began := time.Now()
 	for said := began; wait.For(ctx, every); {
 		var why string
-		err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		err := g.admin(ctx, func(ctx context.Context, c adminpb.AdminClient) error {
 			r, err := c.RestartTurn(ctx, req)
 			why = r.GetWait()
 			return err

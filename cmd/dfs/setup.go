@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/chunk"
 	"dfs/internal/cli"
@@ -24,6 +25,8 @@ import (
 	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
+	"dfs/internal/text"
+	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -33,7 +36,7 @@ const masterDir = enroll.MasterDir
 
 // setup is what a machine becomes.
 type setup struct {
-	g          *global
+	g          *link
 	out        io.Writer
 	founds     bool // it makes the cluster
 	master     bool
@@ -51,7 +54,11 @@ type setup struct {
 }
 
 func newSetup(g *global) *cobra.Command {
-	s := &setup{g: g}
+	s := &setup{}
+	run := func(cmd *cobra.Command, args []string) error {
+		s.g, s.out, s.setsSetuid = g.link(args...), cmd.OutOrStdout(), cmd.Flags().Changed("suid")
+		return s.run(cmd.Context())
+	}
 	found := &cobra.Command{
 		Use:   "new MASTERS",
 		Short: "Make a new cluster, on its first machine",
@@ -60,7 +67,7 @@ one among them. The cluster requires certificates. The command prints what the o
 machines run.`,
 		Example: "  dfs setup new 10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/dfs --mount /mnt/dfs",
 		Args:    cobra.MinimumNArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { s.founds = true; return s.run(cmd, args) },
+		RunE:    func(cmd *cobra.Command, args []string) error { s.founds = true; return run(cmd, args) },
 	}
 	join := &cobra.Command{
 		Use:   "join TOKEN@MASTERS",
@@ -70,7 +77,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		Example: `  dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/disk1 --disk /srv/disk2
   dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --mount /mnt/dfs`,
 		Args: cobra.ArbitraryArgs,
-		RunE: s.run,
+		RunE: run,
 	}
 	join.Flags().BoolVar(&s.master, "master", false, "run a master here, although MASTERS does not name this machine")
 	for _, cmd := range []*cobra.Command{found, join} {
@@ -89,12 +96,27 @@ a disk or a mount.`,
 	}, found, join, newSetupS3(g), newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
 }
 
-func (s *setup) run(cmd *cobra.Command, args []string) error {
-	ctx := cmd.Context()
-	s.out, s.setsSetuid = cmd.OutOrStdout(), cmd.Flags().Changed("suid")
-	if len(args) > 0 {
-		s.g.masters = strings.Join(args, ",")
+// link returns the way to the cluster for a step of the setup. Masters among the arguments replace those of the flag.
+func (g *global) link(masters ...string) *link {
+	if len(masters) > 0 {
+		g.masters = strings.Join(masters, ",")
 	}
+	return &link{
+		masters: g.masters, timeout: g.timeout, security: g.security,
+		find: func(ctx context.Context) ([]string, *auth.Token, error) {
+			addrs, err := g.addresses(ctx, "")
+			return addrs, g.token, err
+		},
+		call: func(ctx context.Context, masters string, keys *auth.Ring, fn func(context.Context, adminpb.AdminClient) error) error {
+			as := *g
+			as.masters, as.keys = masters, keys
+			return as.admin(ctx, "", fn)
+		},
+	}
+}
+
+// run founds a cluster, or adds this machine to one.
+func (s *setup) run(ctx context.Context) error {
 	if err := s.check(ctx); err != nil {
 		return err
 	}
@@ -108,7 +130,7 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(s.out, "this machine is in cluster %s already, with %s and %s\n", st.Cluster, count(len(st.Masters), "master"), count(len(st.Servers), "chunk server"))
+		fmt.Fprintf(s.out, "this machine is in cluster %s already, with %s and %s\n", dfs.ClusterID(st.Cluster), text.Count(len(st.Masters), "master"), text.Count(len(st.Servers), "chunk server"))
 		if s.founds = stillForms(st, len(s.masters)); !s.founds {
 			fmt.Fprintln(s.out, "'dfs auth token --role ROLES' prints a token for another machine")
 		}
@@ -146,7 +168,7 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 }
 
 // stillForms reports whether a cluster lacks some of its first masters, or has only its first machine.
-func stillForms(st statusView, masters int) bool {
+func stillForms(st *adminpb.StatusReply, masters int) bool {
 	return len(st.Masters) < masters || len(st.Masters) == 1 && len(st.Servers) <= 1
 }
 
@@ -174,13 +196,13 @@ func mastersText(token *auth.Token, masters []string) string {
 
 // check finds mistakes before anything changes.
 func (s *setup) check(ctx context.Context) (err error) {
-	if s.masters, err = s.g.addresses(ctx, ""); err != nil {
+	if s.masters, s.token, err = s.g.find(ctx); err != nil {
 		return err
 	}
 	if s.own, err = machine.OwnAddress(ctx, s.masters); err != nil {
 		return cli.Usagef("masters: %w", err)
 	}
-	s.token, s.master = s.g.token, s.master || s.own != ""
+	s.master = s.master || s.own != ""
 	switch {
 	case s.founds && s.token != nil:
 		return cli.Usagef("a token is for a cluster that exists: run 'dfs setup join'")
@@ -247,6 +269,7 @@ func (s *setup) checkDisks() error {
 	return nil
 }
 
+// needServices refuses unless this process can change the services of the machine.
 func needServices() error {
 	switch {
 	case os.Geteuid() != 0:
@@ -257,6 +280,7 @@ func needServices() error {
 	return nil
 }
 
+// exists reports whether a path has a name, also that of a broken symlink.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil

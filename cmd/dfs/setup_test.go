@@ -44,7 +44,7 @@ func TestRestartStartsAFailedDaemonAndNoStoppedOne(t *testing.T) {
 	for state, want := range map[string]string{"failed": "runs again", "inactive": "systemctl start dfs-chunk"} {
 		service := fakeMachine(t, state)
 		var out strings.Builder
-		err := new(global).restartAll(t.Context(), []machine.Service{service}, &out, 0)
+		err := new(link).restartAll(t.Context(), []machine.Service{service}, &out, 0)
 		if runs := service.Runs(t.Context()); err != nil || !strings.Contains(out.String(), want) || runs != (state == "failed") {
 			t.Errorf("%s: said %q, %v; runs: %v", state, out.String(), err, runs)
 		}
@@ -54,7 +54,7 @@ func TestRestartStartsAFailedDaemonAndNoStoppedOne(t *testing.T) {
 func TestFolderThatKeepsTheServerDownIsTakenBack(t *testing.T) {
 	ctx, service := t.Context(), fakeMachine(t, "active")
 	dirs := []string{"/none/good", "/none/bad"}
-	err := new(global).useDisks(ctx, service, dirs, dirs[1:], io.Discard, func() error {
+	err := new(link).useDisks(ctx, service, dirs, dirs[1:], io.Discard, func() error {
 		_, err := service.Configure(machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}, machine.Variables{})
 		return errors.Join(err, service.Revive(ctx))
 	})
@@ -69,8 +69,8 @@ func TestFolderThatKeepsTheServerDownIsTakenBack(t *testing.T) {
 func TestChunkServerWithoutALeaderIsRestarted(t *testing.T) {
 	for _, alive := range []bool{true, false} {
 		service := fakeMachine(t, "old")
-		status := func(context.Context) (statusView, error) {
-			return statusView{Servers: []serverView{{Name: "other"}, {Name: "own", Alive: alive}}}, nil
+		status := func(context.Context) (*adminpb.StatusReply, error) {
+			return &adminpb.StatusReply{Servers: []*adminpb.Server{{Name: "other"}, {Name: "own", Alive: alive}}}, nil
 		}
 		if err := reviveUnheard(t.Context(), service, "own", status, 0, io.Discard); err != nil || service.Runs(t.Context()) == alive {
 			t.Errorf("alive: %v; restarted: %v, %v", alive, service.Runs(t.Context()), err)
@@ -79,7 +79,7 @@ func TestChunkServerWithoutALeaderIsRestarted(t *testing.T) {
 }
 
 func TestUnusableDiskIsAnError(t *testing.T) {
-	v := disksView{Disks: []diskView{{Server: "a", Folder: "/1", State: "ok"}, {Server: "a", Folder: "/2/", State: "unreadable"}, {Server: "b", Folder: "/1", State: "hung"}}}
+	v := &adminpb.DisksReply{Disks: []*adminpb.Disk{{Server: "a", Dir: []byte("/1"), State: "ok"}, {Server: "a", Dir: []byte("/2/"), State: "unreadable"}, {Server: "b", Dir: []byte("/1"), State: "hung"}}}
 	if good, bad := unusableDisks(v, "a", []string{"/1"}), unusableDisks(v, "a", []string{"/2"}); good != nil || bad == nil {
 		t.Errorf("got %v and %v", good, bad)
 	}
@@ -99,8 +99,8 @@ func TestSetupKeepsTheMastersOfAMachine(t *testing.T) {
 			t.Errorf("%+v: got %v, %v", c, got, err)
 		}
 	}
-	of := func(masters, servers int) statusView {
-		return statusView{Masters: make([]masterView, masters), Servers: make([]serverView, servers)}
+	of := func(masters, servers int) *adminpb.StatusReply {
+		return &adminpb.StatusReply{Masters: make([]*adminpb.Master, masters), Servers: make([]*adminpb.Server, servers)}
 	}
 	if !stillForms(of(2, 2), 3) || !stillForms(of(1, 1), 1) || stillForms(of(3, 3), 3) || stillForms(of(3, 1), 1) || stillForms(of(1, 3), 1) {
 		t.Error("only a cluster that still forms gets the words and the token of a new one")

@@ -18,6 +18,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/disk"
 	"dfs/internal/machine"
+	"dfs/proto/adminpb"
 )
 
 func newSetupDisk(g *global) *cobra.Command {
@@ -25,38 +26,25 @@ func newSetupDisk(g *global) *cobra.Command {
 	verb := func(name, short, long string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) *cobra.Command {
 		return &cobra.Command{
 			Use: name + " FOLDER", Short: short, Long: long, Example: "  dfs setup disk " + name + " /srv/disk2", Args: cobra.ExactArgs(1),
-			RunE: func(cmd *cobra.Command, args []string) error { return g.changeDisks(cmd, args[0], change) },
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return g.link().changeDisks(cmd.Context(), cmd.OutOrStdout(), args[0], change)
+			},
 		}
 	}
 	add := verb("add", "Give the chunk server of this machine another disk", "FOLDER is a new or empty folder on that disk. The server restarts in its turn.",
-		func(_ context.Context, dirs []string, dir string) ([]string, error) {
-			if !slices.Contains(dirs, dir) {
-				dirs = append(dirs, dir)
-			}
-			return dirs, prepareDisk(dir, dirs)
-		})
+		addDisk)
 	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy: data with one copy may be on it only.",
-		func(_ context.Context, dirs []string, dir string) ([]string, error) {
-			if err := needOtherDisk(dirs, dir); err != nil {
-				return nil, err
-			}
-			return dirs, prepareDisk(dir, nil) // it keeps its place among the others
-		})
+		replaceDisk)
 	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
 		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
-			err := needOtherDisk(dirs, dir)
-			if err == nil && !force && chunk.Formatted(disk.OS(), dir) {
-				err = g.needSpareCopies(ctx)
-			}
-			return slices.DeleteFunc(dirs, func(d string) bool { return d == dir }), err
+			return g.link().removeDisk(ctx, dirs, dir, force)
 		})
 	remove.Flags().BoolVar(&force, "force", false, "also if some data has only one copy")
 	return cli.Group(&cobra.Command{Use: "disk", Short: "Add, replace or remove a disk of this machine"}, add, replace, remove)
 }
 
 // changeDisks gives the chunk server the folders that change returns, and restarts it.
-func (g *global) changeDisks(cmd *cobra.Command, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
-	ctx, out := cmd.Context(), cmd.OutOrStdout()
+func (g *link) changeDisks(ctx context.Context, out io.Writer, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
 	if dir == "" {
 		return cli.Usagef("the name of the folder is empty")
 	}
@@ -101,7 +89,7 @@ func (g *global) changeDisks(cmd *cobra.Command, dir string, change func(ctx con
 
 // useDisks calls start, which starts the chunk server with the folders dirs. Then it finds out whether the server uses the
 // wanted ones. A new folder that keeps the server down, or that it cannot use, leaves the settings again.
-func (g *global) useDisks(ctx context.Context, service machine.Service, dirs, wanted []string, out io.Writer, start func() error) error {
+func (g *link) useDisks(ctx context.Context, service machine.Service, dirs, wanted []string, out io.Writer, start func() error) error {
 	had, err := machine.ReadVariables(service.Settings)
 	if err == nil {
 		err = orderDisks(ctx, service, dirs, out)
@@ -137,7 +125,7 @@ func (g *global) useDisks(ctx context.Context, service machine.Service, dirs, wa
 }
 
 // needWorkingDisks asks the cluster whether the chunk server of this machine can write to some folders.
-func (g *global) needWorkingDisks(ctx context.Context, service machine.Service, wanted []string, out io.Writer) error {
+func (g *link) needWorkingDisks(ctx context.Context, service machine.Service, wanted []string, out io.Writer) error {
 	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil || len(wanted) == 0 {
 		return err
@@ -153,11 +141,11 @@ func (g *global) needWorkingDisks(ctx context.Context, service machine.Service, 
 	return unusableDisks(v, settings["DFS_NAME"], wanted)
 }
 
-func unusableDisks(v disksView, server string, wanted []string) error {
+func unusableDisks(v *adminpb.DisksReply, server string, wanted []string) error {
 	var errs []error
-	for _, d := range v.Disks {
-		if d.Server == server && slices.Contains(wanted, filepath.Clean(d.Folder)) && d.State != "ok" && d.State != "full" {
-			errs = append(errs, fmt.Errorf("the chunk server cannot use %s, which is %s: 'journalctl -u dfs-chunk' says why", d.Folder, d.State))
+	for _, d := range v.GetDisks() {
+		if d.Server == server && slices.Contains(wanted, filepath.Clean(string(d.Dir))) && d.State != "ok" && d.State != "full" {
+			errs = append(errs, fmt.Errorf("the chunk server cannot use %s, which is %s: 'journalctl -u dfs-chunk' says why", string(d.Dir), d.State))
 		}
 	}
 	return errors.Join(errs...)
@@ -190,12 +178,37 @@ func needOtherDisk(dirs []string, dir string) error {
 }
 
 // needSpareCopies refuses while a policy in use keeps data on one disk only.
-func (g *global) needSpareCopies(ctx context.Context) error {
+func (g *link) needSpareCopies(ctx context.Context) error {
 	st, err := g.fetchStatus(ctx)
-	for _, x := range st.Groups {
-		if l, err := dfs.ParseLayout(x.Policy); err == nil && l.Width() == l.Data() {
-			return cli.Refusedf("data with the policy %s may be on this disk only: drain the server first ('dfs servers drain'), then repeat with --force", x.Policy)
+	for _, x := range st.GetGroups() {
+		if l := dfs.Layout(x.Layout); l.Width() == l.Data() {
+			return cli.Refusedf("data with the policy %s may be on this disk only: drain the server first ('dfs servers drain'), then repeat with --force", l)
 		}
 	}
 	return err
+}
+
+// addDisk is a change for changeDisks. It prepares a further folder.
+func addDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
+	if !slices.Contains(dirs, dir) {
+		dirs = append(dirs, dir)
+	}
+	return dirs, prepareDisk(dir, dirs)
+}
+
+// replaceDisk is a change for changeDisks. It prepares a new disk in the place of an old one.
+func replaceDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
+	if err := needOtherDisk(dirs, dir); err != nil {
+		return nil, err
+	}
+	return dirs, prepareDisk(dir, nil) // it keeps its place among the others
+}
+
+// removeDisk is a change for changeDisks. It takes a folder from the list.
+func (g *link) removeDisk(ctx context.Context, dirs []string, dir string, force bool) ([]string, error) {
+	err := needOtherDisk(dirs, dir)
+	if err == nil && !force && chunk.Formatted(disk.OS(), dir) {
+		err = g.needSpareCopies(ctx)
+	}
+	return slices.DeleteFunc(dirs, func(d string) bool { return d == dir }), err
 }

@@ -15,14 +15,16 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/enroll"
 	"dfs/internal/machine"
+	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
 
 // leaving is what 'dfs setup leave' takes from a machine.
-type leaving struct{ master, chunk, s3, mounts, force, yes bool }
+type leaving struct{ master, chunk, s3, mounts, force bool }
 
 func newSetupLeave(g *global) *cobra.Command {
 	var l leaving
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Take this machine out of its cluster",
@@ -32,13 +34,10 @@ Without --master, --chunk, --s3 or --mounts it takes all.`,
 		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !l.master && !l.chunk && !l.s3 && !l.mounts {
-				l.master, l.chunk, l.s3, l.mounts = true, true, true, true
-			}
-			if err := needServices(); err != nil {
-				return err
-			}
-			return l.run(cmd, g)
+			return l.run(cmd.Context(), g.link(), cmd.OutOrStdout(), func(plan []string) error {
+				fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
+				return confirm(cmd, yes)
+			})
 		},
 	}
 	f := cmd.Flags()
@@ -47,12 +46,18 @@ Without --master, --chunk, --s3 or --mounts it takes all.`,
 	f.BoolVar(&l.s3, "s3", false, "take the S3 gateway")
 	f.BoolVar(&l.mounts, "mounts", false, "take the mounts")
 	f.BoolVar(&l.force, "force", false, "do not ask the cluster whether it uses the daemons")
-	f.BoolVar(&l.yes, "yes", false, "do not ask")
+	f.BoolVar(&yes, "yes", false, "do not ask")
 	return cmd
 }
 
-func (l leaving) run(cmd *cobra.Command, g *global) error {
-	ctx := cmd.Context()
+// run takes the parts away, once the admin has confirmed the plan.
+func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(plan []string) error) error {
+	if !l.master && !l.chunk && !l.s3 && !l.mounts {
+		l.master, l.chunk, l.s3, l.mounts = true, true, true, true
+	}
+	if err := needServices(); err != nil {
+		return err
+	}
 	var services []machine.Service
 	var plan, points []string
 	for service, goes := range map[machine.Service]bool{machine.Master: l.master, machine.Chunk: l.chunk, machine.S3: l.s3} {
@@ -70,7 +75,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		}
 	}
 	if len(plan) == 0 {
-		fmt.Fprintln(cmd.OutOrStdout(), "nothing of that is set up on this machine")
+		fmt.Fprintln(out, "nothing of that is set up on this machine")
 		return nil
 	}
 	if slices.ContainsFunc(services, func(s machine.Service) bool { return s != machine.S3 }) && !l.force {
@@ -79,8 +84,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		}
 	}
 	slices.Sort(plan)
-	fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
-	if err := confirm(cmd, l.yes); err != nil {
+	if err := confirm(plan); err != nil {
 		return err
 	}
 	for _, point := range points {
@@ -97,7 +101,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		return err
 	}
 	for _, point := range points {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s is unmounted, and has left /etc/fstab\n", cli.Printable(point))
+		fmt.Fprintf(out, "%s is unmounted, and has left /etc/fstab\n", cli.Printable(point))
 	}
 	for _, service := range services {
 		settings, err := machine.ReadVariables(service.Settings)
@@ -110,7 +114,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
+		fmt.Fprintf(out, "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
 	}
 	if len(points) > 0 { // a reload waits for each mount that has lost its masters
 		_, err = machine.Systemctl(ctx, "daemon-reload")
@@ -118,7 +122,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 	if err != nil || !l.mounts {
 		return err
 	}
-	return nameCertificates(cmd.OutOrStdout())
+	return nameCertificates(out)
 }
 
 // nameCertificates says how to end the certificates that root of this machine keeps. Only an admin can revoke them.
@@ -133,7 +137,7 @@ func nameCertificates(out io.Writer) error {
 }
 
 // needUnused refuses while the cluster lists the daemon of a service.
-func (g *global) needUnused(ctx context.Context, services []machine.Service) error {
+func (g *link) needUnused(ctx context.Context, services []machine.Service) error {
 	st, err := g.fetchStatus(ctx)
 	if err != nil {
 		return fmt.Errorf("%w; --force leaves without asking the cluster", err)
@@ -146,10 +150,10 @@ func (g *global) needUnused(ctx context.Context, services []machine.Service) err
 		}
 		host, _ := os.Hostname() // a master's default
 		name := cmp.Or(settings["DFS_NAME"], host)
-		if service == machine.Master && slices.ContainsFunc(st.Masters, func(m masterView) bool { return m.Name == name }) {
+		if service == machine.Master && slices.ContainsFunc(st.Masters, func(m *adminpb.Master) bool { return m.Name == name }) {
 			steps = append(steps, "dfs master remove "+name)
 		}
-		if service == machine.Chunk && slices.ContainsFunc(st.Servers, func(s serverView) bool { return s.Name == name }) {
+		if service == machine.Chunk && slices.ContainsFunc(st.Servers, func(s *adminpb.Server) bool { return s.Name == name }) {
 			steps = append(steps, fmt.Sprintf("dfs servers drain %s --wait && dfs servers remove %[1]s", name))
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"dfs/internal/machine"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
 
@@ -37,38 +38,42 @@ So does a chunk server that has not found the leader.`,
 		Example: "  dfs setup addresses 10.0.0.1,10.0.0.2,10.0.0.4",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			masters, err := input.Addresses(strings.Join(args, ","), masterPort)
-			if err != nil || len(masters) == 0 {
-				return cli.Usagef("masters: %w", cmp.Or(err, rpc.ErrNoMasters))
-			}
-			if err := needServices(); err != nil {
-				return err
-			}
-			if exists(machine.Master.Settings) {
-				own, err := machine.OwnAddress(ctx, masters)
-				if err != nil || own == "" {
-					return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too, or run 'dfs setup leave --master' if that master is gone")))
-				}
-				if _, err := machine.Master.Configure(machine.Variables{"DFS_EXPECTED": strconv.Itoa(len(masters))}, machine.Variables{}); err != nil {
-					return err
-				}
-				if err := moveMaster(ctx, own, masters, cmd.OutOrStdout()); err != nil {
-					return err
-				}
-			}
-			if err := g.followMasters(ctx, masters, cmd.OutOrStdout()); err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "this machine looks for the masters at %s\n", mastersText(nil, masters))
-			warnOfSilent(ctx, masters, cmd.ErrOrStderr())
-			return nil
+			return g.link().setAddresses(cmd.Context(), args, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 }
 
+// setAddresses tells this machine the new addresses of the masters.
+func (g *link) setAddresses(ctx context.Context, args []string, out, warnings io.Writer) error {
+	masters, err := input.Addresses(strings.Join(args, ","), masterPort)
+	if err != nil || len(masters) == 0 {
+		return cli.Usagef("masters: %w", cmp.Or(err, rpc.ErrNoMasters))
+	}
+	if err := needServices(); err != nil {
+		return err
+	}
+	if exists(machine.Master.Settings) {
+		own, err := machine.OwnAddress(ctx, masters)
+		if err != nil || own == "" {
+			return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too, or run 'dfs setup leave --master' if that master is gone")))
+		}
+		if _, err := machine.Master.Configure(machine.Variables{"DFS_EXPECTED": strconv.Itoa(len(masters))}, machine.Variables{}); err != nil {
+			return err
+		}
+		if err := moveMaster(ctx, own, masters, out); err != nil {
+			return err
+		}
+	}
+	if err := g.followMasters(ctx, masters, out); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "this machine looks for the masters at %s\n", mastersText(nil, masters))
+	warnOfSilent(ctx, masters, warnings)
+	return nil
+}
+
 // followMasters notes the addresses of the masters, and helps the programs that could not learn them from the cluster.
-func (g *global) followMasters(ctx context.Context, masters []string, out io.Writer) error {
+func (g *link) followMasters(ctx context.Context, masters []string, out io.Writer) error {
 	known := isNoted(masters)
 	if err := noteMasters(ctx, masters, true); err != nil {
 		return err
@@ -96,14 +101,14 @@ func (g *global) followMasters(ctx context.Context, masters []string, out io.Wri
 const unheardWait = 10 * time.Second
 
 // reviveUnheard restarts a chunk server that the leader hears nothing from. The cluster does without it, so it needs no turn.
-func reviveUnheard(ctx context.Context, service machine.Service, name string, status func(context.Context) (statusView, error), patience time.Duration, out io.Writer) error {
+func reviveUnheard(ctx context.Context, service machine.Service, name string, status func(context.Context) (*adminpb.StatusReply, error), patience time.Duration, out io.Writer) error {
 	for deadline := time.Now().Add(patience); ; {
 		st, err := status(ctx)
 		if err != nil {
 			fmt.Fprintf(out, "no leader answers now: if 'dfs status' later misses %s, run 'dfs setup addresses' here\n", cli.Printable(name))
 			return ctx.Err()
 		}
-		if !slices.ContainsFunc(st.Servers, func(s serverView) bool { return s.Name == name && !s.Alive }) {
+		if !slices.ContainsFunc(st.Servers, func(s *adminpb.Server) bool { return s.Name == name && !s.Alive }) {
 			return nil
 		}
 		if !time.Now().Before(deadline) || !wait.For(ctx, time.Second) {
@@ -246,57 +251,63 @@ Then run 'dfs setup join' on the other masters, with a token for the role master
 	force := cmd.Flags().Bool("force", false, "also if a program answers at the address of a master")
 	restore := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, s := cmd.Context(), &setup{g: g, out: cmd.OutOrStdout(), master: true}
-		if err := s.check(ctx); err != nil {
-			return err
-		}
-		had, err := machine.ReadVariables(machine.Master.Settings)
-		if err != nil {
-			return err
-		}
-		set := machine.Variables{}
-		for flag, usual := range map[string]string{"dir": masterDir, "name": "master-" + s.host} {
-			value := cmp.Or(cmd.Flag(flag).Value.String(), had[cli.EnvName(flag)], usual)
-			if set[cli.EnvName(flag)] = value; cmd.Flags().Set(flag, value) != nil {
-				return cli.Usagef("--%s=%s: it cannot be set", flag, value)
-			}
-		}
-		for _, dir := range append(had.Folders(), set["DFS_DIR"]) {
-			if exists(filepath.Join(dir, "identity")) && (dir == set["DFS_DIR"] || machine.Master.Runs(ctx)) {
-				return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", dir)
-			}
-		}
-		if !*force {
-			servers, _ := cmd.Flags().GetStringSlice("from-chunk-servers") // the flag exists
-			noted, _ := setupMasters()                                     // a list with a mistake names no master
-			others := slices.DeleteFunc(placesOfMasters(slices.Concat(s.masters, rpc.ParseMasters(noted, masterPort)), servers), func(addr string) bool {
-				own, _ := machine.OwnAddress(ctx, []string{addr}) // a name that is gone is no address of this machine
-				return own != ""
-			})
-			if err := needNoMaster(ctx, others); err != nil {
+		ctx, s := cmd.Context(), &setup{g: g.link(), out: cmd.OutOrStdout(), master: true}
+		servers, _ := cmd.Flags().GetStringSlice("from-chunk-servers") // the flag exists
+		dir, name := cmd.Flag("dir").Value.String(), cmd.Flag("name").Value.String()
+		return s.restore(ctx, dir, name, servers, *force, func(dir, name string) error {
+			if err := errors.Join(cmd.Flags().Set("dir", dir), cmd.Flags().Set("name", name)); err != nil {
 				return err
 			}
-		}
-		if _, err := machine.Systemctl(ctx, "stop", machine.Master.Unit); err != nil {
-			return err
-		}
-		// A master that has tried to start in the empty folder has left its lock.
-		if err := os.Remove(filepath.Join(set["DFS_DIR"], "lock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := machine.PrepareDisk(set["DFS_DIR"]); err != nil {
-			return err
-		}
-		if err := restore(cmd, args); err != nil {
-			return err
-		}
-		if _, err := machine.Master.Configure(set, machine.Variables{}); err != nil {
-			return err
-		}
-		if err := s.startMaster(ctx); err != nil {
-			return err
-		}
-		return g.followMasters(ctx, s.masters, s.out)
+			return restore(cmd, args)
+		})
 	}
 	return cmd
+}
+
+// restore has fill write the folder of a new master, and starts that master. Without force, no master may answer at the known
+// addresses, or beside the chunk servers.
+func (s *setup) restore(ctx context.Context, dir, name string, servers []string, force bool, fill func(dir, name string) error) error {
+	if err := s.check(ctx); err != nil {
+		return err
+	}
+	had, err := machine.ReadVariables(machine.Master.Settings)
+	if err != nil {
+		return err
+	}
+	set := machine.Variables{"DFS_DIR": cmp.Or(dir, had["DFS_DIR"], masterDir), "DFS_NAME": cmp.Or(name, had["DFS_NAME"], "master-"+s.host)}
+	for _, dir := range append(had.Folders(), set["DFS_DIR"]) {
+		if exists(filepath.Join(dir, "identity")) && (dir == set["DFS_DIR"] || machine.Master.Runs(ctx)) {
+			return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", dir)
+		}
+	}
+	if !force {
+		noted, _ := setupMasters() // a list with a mistake names no master
+		others := slices.DeleteFunc(placesOfMasters(slices.Concat(s.masters, rpc.ParseMasters(noted, masterPort)), servers), func(addr string) bool {
+			own, _ := machine.OwnAddress(ctx, []string{addr}) // a name that is gone is no address of this machine
+			return own != ""
+		})
+		if err := needNoMaster(ctx, others); err != nil {
+			return err
+		}
+	}
+	if _, err := machine.Systemctl(ctx, "stop", machine.Master.Unit); err != nil {
+		return err
+	}
+	// A master that has tried to start in the empty folder has left its lock.
+	if err := os.Remove(filepath.Join(set["DFS_DIR"], "lock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := machine.PrepareDisk(set["DFS_DIR"]); err != nil {
+		return err
+	}
+	if err := fill(set["DFS_DIR"], set["DFS_NAME"]); err != nil {
+		return err
+	}
+	if _, err := machine.Master.Configure(set, machine.Variables{}); err != nil {
+		return err
+	}
+	if err := s.startMaster(ctx); err != nil {
+		return err
+	}
+	return s.g.followMasters(ctx, s.masters, s.out)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,16 +24,14 @@ A machine without a master needs a token of 'dfs auth token --role s3'.`,
 		Example: "  dfs setup s3\n  dfs setup s3 dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				g.masters = strings.Join(args, ",")
-			}
-			return (&setup{g: g, out: cmd.OutOrStdout()}).startGateway(cmd.Context())
+			return (&setup{g: g.link(args...), out: cmd.OutOrStdout()}).startGateway(cmd.Context())
 		},
 	}
 }
 
+// startGateway runs an S3 gateway on this machine.
 func (s *setup) startGateway(ctx context.Context) (err error) {
-	if s.masters, err = s.g.addresses(ctx, ""); err != nil {
+	if s.masters, s.token, err = s.g.find(ctx); err != nil {
 		return err
 	}
 	if err := needServices(); err != nil {
@@ -47,7 +44,7 @@ func (s *setup) startGateway(ctx context.Context) (err error) {
 	if s.noted, err = mastersToNote(s.masters, rpc.ParseMasters(noted, masterPort), false); err != nil {
 		return err
 	}
-	if s.token = s.g.token; !machine.S3.Runs(ctx) {
+	if !machine.S3.Runs(ctx) {
 		if s.token, err = s.tokenFor(ctx, auth.S3); err != nil {
 			return err
 		}

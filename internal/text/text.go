@@ -36,3 +36,11 @@ func Number(n float64) string {
 	}
 	return fmt.Sprintf("%.0f", n)
 }
+
+// Count is "1 thing" or "2 things".
+func Count(n int, thing string) string {
+	if n == 1 {
+		return "1 " + thing
+	}
+	return fmt.Sprintf("%d %ss", n, thing)
+}
