@@ -27,12 +27,10 @@ import (
 	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
+	"dfs/internal/setup"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
-
-// masterPort is the port of an address without one.
-const masterPort = 7400
 
 // global has the flags of every command.
 type global struct {
@@ -75,7 +73,7 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 	}
 	if list == "" {
 		var err error
-		if list, err = setupMasters(); err != nil {
+		if list, err = setup.NotedMasters(); err != nil {
 			return nil, err
 		}
 	}
@@ -84,7 +82,7 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 		return nil, cli.Usagef("masters: %w", err)
 	}
 	g.token = token
-	addrs, err := input.Addresses(list, masterPort)
+	addrs, err := input.Addresses(list, input.MasterPort)
 	if err != nil {
 		return nil, cli.Usagef("masters: %w", err)
 	}
@@ -96,9 +94,9 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 
 // connect returns a client with the admin's certificate, if the cluster has certificates.
 func (g *global) connect(addrs []string) *adminclient.Client {
-	cfg := adminclient.Config{Masters: addrs, Token: g.token, Keys: g.keys, Timeout: g.timeout, MasterDirs: masterDirs()}
+	cfg := adminclient.Config{Masters: addrs, Token: g.token, Keys: g.keys, Timeout: g.timeout, MasterDirs: setup.MasterDirs()}
 	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil && g.keys == nil { // only root may read them
-		cfg.Spare, _ = chunkKeys(settings, settings.Folders()) // without them the masters say what to do
+		cfg.Spare, _ = setup.ChunkKeys(settings, settings.Folders()) // without them the masters say what to do
 	}
 	return adminclient.New(cfg)
 }
@@ -137,12 +135,6 @@ func withExitCode(err error) error {
 func (g *global) lacksRole(method string) bool {
 	all := g.used.All()
 	return len(all) > 0 && !slices.ContainsFunc(all, func(k *auth.Keys) bool { return k.Role.MayCall(method) })
-}
-
-// masterDirs returns the folder of the master that 'dfs setup' has made on this machine, if there is one.
-func masterDirs() []string {
-	settings, _ := machine.ReadVariables(machine.Master.Settings) // only root may read them
-	return settings.Folders()
 }
 
 // admin calls the leading master's admin service, within the time allowed.

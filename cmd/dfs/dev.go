@@ -21,6 +21,7 @@ import (
 	"dfs/fuse"
 	"dfs/internal/cli"
 	"dfs/internal/enroll"
+	"dfs/internal/input"
 	"dfs/internal/loopback"
 	"dfs/internal/mountinfo"
 	"dfs/meta"
@@ -253,7 +254,7 @@ func (d *dev) toggle(ctx context.Context) error {
 func (d *dev) addresses(file string) (addrs []string, fresh bool, err error) {
 	b, err := os.ReadFile(file)
 	if err == nil {
-		if addrs = rpc.ParseMasters(string(b), masterPort); len(addrs) == 0 {
+		if addrs = rpc.ParseMasters(string(b), input.MasterPort); len(addrs) == 0 {
 			return nil, false, fmt.Errorf("%s names no master: restore it, or remove the folder %s to begin anew", file, d.o.dir)
 		}
 		return addrs, false, nil

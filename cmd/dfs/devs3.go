@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dfs/internal/loopback"
+	"dfs/internal/machine"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
@@ -21,11 +22,11 @@ import (
 // devKey is the name of the key in DIR/s3.env.
 const devKey = "dev"
 
-// startGateway runs the dfs-s3 that is beside this program. It returns the file with the variables for its clients.
+// StartGateway runs the dfs-s3 that is beside this program. It returns the file with the variables for its clients.
 func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err error) {
 	own, err := os.Executable()
 	program := filepath.Join(filepath.Dir(own), "dfs-s3")
-	if err != nil || !exists(program) {
+	if err != nil || !machine.Exists(program) {
 		return "", errors.New("dfs-s3 is not beside this program")
 	}
 	addrs, err := loopback.Free(1)

@@ -52,7 +52,7 @@ metadata first, and gets its vote when it has caught up.`,
 		Example: "  dfs master add 10.0.0.4:7400",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			addr, err := input.Address(args[0], masterPort)
+			addr, err := input.Address(args[0], input.MasterPort)
 			if err != nil {
 				return cli.Usagef("%s: %w", args[0], err)
 			}

@@ -19,6 +19,7 @@ import (
 	"dfs/auth"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/setup"
 	"dfs/meta/backup"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
@@ -26,9 +27,6 @@ import (
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
-
-// chunkPort is the port of a chunk server's address without one.
-const chunkPort = 7500
 
 // backupView is the schema of `dfs meta backup -o json`, verify and restore.
 type backupView struct {
@@ -296,10 +294,10 @@ stays on their disks.`,
 			}
 			// A restore into a spare folder tests a backup, so it is no error that the cluster runs.
 			known, _ := g.addresses(cmd.Context(), "") // a new machine knows no master
-			if live := listening(cmd.Context(), known); len(live) > 0 {
+			if live := setup.Listening(cmd.Context(), known); len(live) > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: a master still answers at %s: the restored one will not start beside a master of its cluster\n", strings.Join(live, ", "))
 			}
-			o.Masters = placesOfMasters(known, from)
+			o.Masters = setup.PlacesOfMasters(known, from)
 			o.Version = cli.Version()
 			if authority != "" {
 				b, err := os.ReadFile(authority)
@@ -320,7 +318,7 @@ stays on their disks.`,
 					}
 					pool.Secure(auth.NewRing(admin))
 				}
-				addrs, err := input.Addresses(strings.Join(from, ","), chunkPort)
+				addrs, err := input.Addresses(strings.Join(from, ","), input.ChunkPort)
 				if err != nil {
 					return cli.Usagef("--from-chunk-servers: %w", err)
 				}

@@ -4,60 +4,58 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"net"
-	"os"
-	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"dfs"
 	"dfs/auth"
-	"dfs/chunk"
 	"dfs/internal/cli"
-	"dfs/internal/disk"
-	"dfs/internal/enroll"
-	"dfs/internal/input"
 	"dfs/internal/machine"
-	"dfs/internal/mountinfo"
-	"dfs/internal/text"
+	"dfs/internal/setup"
 	"dfs/proto/adminpb"
-	"dfs/proto/authpb"
-	"dfs/rpc"
 )
 
-// masterDir is the folder of a master of the package.
-const masterDir = enroll.MasterDir
+func newSetupRestart(g *global) *cobra.Command {
+	var patience time.Duration
+	cmd := &cobra.Command{
+		Use:   "restart",
+		Short: "Restart the daemons of this machine, when the cluster can do without them",
+		Long: `Restarts each daemon that runs here, when no other daemon of the cluster is down or
+restarts. Then it waits until the cluster has recovered. So all machines can run it at
+the same time. A daemon that has failed starts at once, and one that an admin has stopped
+stays down. An upgrade of the package runs this command.`,
+		Example: "  dfs setup restart --wait 1h",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := setup.NeedServices(); err != nil {
+				return err
+			}
+			return g.link().RestartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
+		},
+	}
+	cmd.Flags().DurationVar(&patience, "wait", setup.RestartWait, "how long to wait before each restart, and after it")
+	return cmd
+}
 
-// setup is what a machine becomes.
-type setup struct {
-	g          *link
-	out        io.Writer
-	founds     bool // it makes the cluster
-	master     bool
-	disks      []string
-	mount      string
-	zone       string
-	setuid     bool // of the mount
-	setsSetuid bool // the admin has said whether
-	host       string
-	masters    []string
-	noted      []string    // for the files of this machine: the masters, or all that it knows if those are a part of them
-	member     bool        // it had a master before
-	own        string      // its address among the masters
-	token      *auth.Token // nil: the cluster has no certificates, or root is its admin here
+func newSetupCheck() *cobra.Command {
+	return &cobra.Command{
+		Use:     "check",
+		Short:   "Check the settings of the daemons of this machine",
+		Long:    "Names each line in /etc/dfs that a daemon would ignore or refuse. Each restart by\n'dfs setup' does this first.",
+		Example: "  dfs setup check",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return setup.CheckAll(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
 }
 
 func newSetup(g *global) *cobra.Command {
-	s := &setup{}
+	s := &setup.Plan{}
 	run := func(cmd *cobra.Command, args []string) error {
-		s.g, s.out, s.setsSetuid = g.link(args...), cmd.OutOrStdout(), cmd.Flags().Changed("suid")
-		return s.run(cmd.Context())
+		s.Link, s.Out, s.SetsSetuid = g.link(args...), cmd.OutOrStdout(), cmd.Flags().Changed("suid")
+		return s.Run(cmd.Context())
 	}
 	found := &cobra.Command{
 		Use:   "new MASTERS",
@@ -67,7 +65,7 @@ one among them. The cluster requires certificates. The command prints what the o
 machines run.`,
 		Example: "  dfs setup new 10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/dfs --mount /mnt/dfs",
 		Args:    cobra.MinimumNArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { s.founds = true; return run(cmd, args) },
+		RunE:    func(cmd *cobra.Command, args []string) error { s.Founds = true; return run(cmd, args) },
 	}
 	join := &cobra.Command{
 		Use:   "join TOKEN@MASTERS",
@@ -79,13 +77,13 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		Args: cobra.ArbitraryArgs,
 		RunE: run,
 	}
-	join.Flags().BoolVar(&s.master, "master", false, "run a master here, although MASTERS does not name this machine")
+	join.Flags().BoolVar(&s.Master, "master", false, "run a master here, although MASTERS does not name this machine")
 	for _, cmd := range []*cobra.Command{found, join} {
 		f := cmd.Flags()
-		f.StringArrayVar(&s.disks, "disk", nil, "run a chunk server with this folder; give one for each disk")
-		f.StringVar(&s.mount, "mount", "", "mount the file system on this folder, now and at each boot")
-		f.BoolVar(&s.setuid, "suid", false, "let setuid programs and devices work on the mount; root of each machine that mounts can then become root here")
-		f.StringVar(&s.zone, "zone", "", "zone of the machine: room, rack or data centre")
+		f.StringArrayVar(&s.Disks, "disk", nil, "run a chunk server with this folder; give one for each disk")
+		f.StringVar(&s.Mount, "mount", "", "mount the file system on this folder, now and at each boot")
+		f.BoolVar(&s.Setuid, "suid", false, "let setuid programs and devices work on the mount; root of each machine that mounts can then become root here")
+		f.StringVar(&s.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	}
 	return cli.Group(&cobra.Command{
 		Use:   "setup",
@@ -97,17 +95,17 @@ a disk or a mount.`,
 }
 
 // link returns the way to the cluster for a step of the setup. Masters among the arguments replace those of the flag.
-func (g *global) link(masters ...string) *link {
+func (g *global) link(masters ...string) *setup.Link {
 	if len(masters) > 0 {
 		g.masters = strings.Join(masters, ",")
 	}
-	return &link{
-		masters: g.masters, timeout: g.timeout, security: g.security,
-		find: func(ctx context.Context) ([]string, *auth.Token, error) {
+	return &setup.Link{
+		Masters: g.masters, Timeout: g.timeout, Security: g.security,
+		Find: func(ctx context.Context) ([]string, *auth.Token, error) {
 			addrs, err := g.addresses(ctx, "")
 			return addrs, g.token, err
 		},
-		call: func(ctx context.Context, masters string, keys *auth.Ring, fn func(context.Context, adminpb.AdminClient) error) error {
+		Call: func(ctx context.Context, masters string, keys *auth.Ring, fn func(context.Context, adminpb.AdminClient) error) error {
 			as := *g
 			as.masters, as.keys = masters, keys
 			return as.admin(ctx, "", fn)
@@ -115,351 +113,105 @@ func (g *global) link(masters ...string) *link {
 	}
 }
 
-// run founds a cluster, or adds this machine to one.
-func (s *setup) run(ctx context.Context) error {
-	if err := s.check(ctx); err != nil {
-		return err
-	}
-	if s.master {
-		if err := s.startMaster(ctx); err != nil {
-			return err
+func newSetupDisk(g *global) *cobra.Command {
+	var force bool
+	verb := func(name, short, long string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) *cobra.Command {
+		return &cobra.Command{
+			Use: name + " FOLDER", Short: short, Long: long, Example: "  dfs setup disk " + name + " /srv/disk2", Args: cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return g.link().ChangeDisks(cmd.Context(), cmd.OutOrStdout(), args[0], change)
+			},
 		}
 	}
-	if s.founds && s.member {
-		st, err := s.g.fetchStatus(ctx)
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(s.out, "this machine is in cluster %s already, with %s and %s\n", dfs.ClusterID(st.Cluster), text.Count(len(st.Masters), "master"), text.Count(len(st.Servers), "chunk server"))
-		if s.founds = stillForms(st, len(s.masters)); !s.founds {
-			fmt.Fprintln(s.out, "'dfs auth token --role ROLES' prints a token for another machine")
-		}
-	}
-	if s.founds {
-		req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Chunk), uint32(auth.Mount)}}
-		if len(s.masters) > 1 {
-			req.Roles, req.Masters = append(req.Roles, uint32(auth.Master)), uint32(len(s.masters)-1)
-		}
-		var err error
-		if s.token, err = s.makeToken(ctx, req); err != nil {
-			return err
-		}
-	}
-	if len(s.disks) > 0 {
-		if err := s.startChunk(ctx); err != nil {
-			return err
-		}
-	}
-	if s.mount != "" {
-		if err := s.startMount(ctx); err != nil {
-			return err
-		}
-	}
-	if err := noteMasters(ctx, s.noted, isNoted(s.masters)); err != nil || !s.founds {
-		return err
-	}
-	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", mastersText(s.token, s.masters))
-	fmt.Fprintln(s.out, "Programs can write when three chunk servers have joined. 'dfs status' shows how far the cluster is.")
-	fmt.Fprintf(s.out, "When all machines have joined, end the token: dfs auth revoke --token %d\n", s.token.Number)
-	if len(s.masters) == 1 {
-		fmt.Fprintln(s.out, "To try dfs on this machine alone, run 'dfs policy set --root / copies=1'. One lost disk then loses data.")
-	}
-	return nil
-}
-
-// stillForms reports whether a cluster lacks some of its first masters, or has only its first machine.
-func stillForms(st *adminpb.StatusReply, masters int) bool {
-	return len(st.Masters) < masters || len(st.Masters) == 1 && len(st.Servers) <= 1
-}
-
-// mastersToNote returns the list for the files of this machine. A token may name only some masters, and must not cut that
-// list. 'dfs setup new' must not change it on a machine of a master.
-func mastersToNote(given, noted []string, refounds bool) ([]string, error) {
-	part := !slices.ContainsFunc(given, func(a string) bool { return !slices.Contains(noted, a) })
-	switch {
-	case refounds && len(noted) > 0 && (!part || len(given) != len(noted)):
-		return nil, cli.Refusedf("this machine is in a cluster already, with the masters %s: 'dfs setup addresses' changes that list, and 'dfs setup leave' takes the machine out", mastersText(nil, noted))
-	case part:
-		return noted, nil
-	}
-	return given, nil
-}
-
-// mastersText lists masters as people type them, behind a token if there is one.
-func mastersText(token *auth.Token, masters []string) string {
-	list := strings.ReplaceAll(strings.Join(masters, ",")+",", fmt.Sprintf(":%d,", masterPort), ",")
-	if list = strings.TrimSuffix(list, ","); token != nil {
-		return token.String() + "@" + list
-	}
-	return list
-}
-
-// check finds mistakes before anything changes.
-func (s *setup) check(ctx context.Context) (err error) {
-	if s.masters, s.token, err = s.g.find(ctx); err != nil {
-		return err
-	}
-	if s.own, err = machine.OwnAddress(ctx, s.masters); err != nil {
-		return cli.Usagef("masters: %w", err)
-	}
-	s.master = s.master || s.own != ""
-	switch {
-	case s.founds && s.token != nil:
-		return cli.Usagef("a token is for a cluster that exists: run 'dfs setup join'")
-	case s.founds && s.own == "":
-		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", mastersText(nil, s.masters))
-	case s.founds && len(s.masters)%2 == 0:
-		return cli.Usagef("%d masters stand no more faults than %d: name one, three or five", len(s.masters), len(s.masters)-1)
-	case slices.Contains(s.disks, ""):
-		return cli.Usagef("--disk is empty: name a folder")
-	case !s.master && len(s.disks) == 0 && s.mount == "":
-		return cli.Usagef("this machine is none of the masters: give it --disk, --mount or --master")
-	}
-	if err := needServices(); err != nil {
-		return err
-	}
-	if (s.master || len(s.disks) > 0) && !machine.Master.Installed(ctx) {
-		return errors.New("systemd knows no service dfs-master: install the package dfs-server")
-	}
-	s.member = slices.ContainsFunc(append(masterDirs(), masterDir), func(dir string) bool { return exists(filepath.Join(dir, "identity")) })
-	noted, _ := setupMasters() // this command replaces a list with a mistake
-	if s.noted, err = mastersToNote(s.masters, rpc.ParseMasters(noted, masterPort), s.founds && s.member); err != nil {
-		return err
-	}
-	if err := s.checkDisks(); err != nil {
-		return err
-	}
-	if s.host, err = os.Hostname(); err != nil || !s.founds || s.member {
-		return err
-	}
-	for _, addr := range s.masters {
-		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
-			conn.Close()
-			return cli.Refusedf("a master runs at %s already: run 'dfs auth token --role master,chunk,mount' there, and 'dfs setup join' here", addr)
-		}
-	}
-	return nil
-}
-
-func (s *setup) checkDisks() error {
-	had, err := machine.ReadVariables(machine.Chunk.Settings)
-	if err != nil || len(s.disks) == 0 {
-		return err
-	}
-	others := had.Folders()
-	if s.founds && !s.member && slices.ContainsFunc(others, func(dir string) bool { return chunk.Formatted(disk.OS(), dir) }) {
-		return cli.Refusedf("the chunk server of this machine is in a cluster already: run 'dfs setup leave --chunk' first")
-	}
-	for i := range others {
-		others[i] = filepath.Clean(others[i])
-	}
-	for i, given := range s.disks {
-		dir, err := filepath.Abs(given)
-		if covers, _ := mountinfo.Covers(s.mount, dir); covers && s.mount != "" { // CheckDisk finds what is wrong with a path
-			err = errors.New("the mount would hide it: choose a folder such as /srv/dfs")
-		}
-		if err == nil {
-			err = machine.CheckDisk(dir, others)
-		}
-		if err != nil {
-			return cli.Usagef("--disk=%s: %w", given, err)
-		}
-		s.disks[i], others = dir, append(others, dir)
-	}
-	return nil
-}
-
-// needServices refuses unless this process can change the services of the machine.
-func needServices() error {
-	switch {
-	case os.Geteuid() != 0:
-		return errors.New("this command changes the services of the machine: run it as root")
-	case !machine.HasSystemd():
-		return errors.New("systemd does not run here: start the daemons as dfs-master(8) and dfs-chunk(8) say")
-	}
-	return nil
-}
-
-// exists reports whether a path has a name, also that of a broken symlink.
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
-// start configures a service and starts it. One that runs restarts in its turn, if its settings have changed.
-func (s *setup) start(ctx context.Context, service machine.Service, set, defaults, first machine.Variables) error {
-	if s.zone != "" {
-		set["DFS_ZONE"] = s.zone
-	}
-	changed, err := service.Configure(set, defaults)
-	if err == nil {
-		err = checkSettings(ctx, service)
-	}
-	switch {
-	case err != nil:
-	case !service.Runs(ctx):
-		err = service.Start(ctx, first)
-	case changed:
-		err = s.g.restart(ctx, service, s.out, restartWait)
-	}
-	if err == nil {
-		fmt.Fprintf(s.out, "%s runs; its settings are in %s\n", service.Unit, service.Settings)
-	}
-	return err
-}
-
-func (s *setup) startMaster(ctx context.Context) error {
-	defaults := machine.Variables{"DFS_NAME": "master-" + s.host, "DFS_DIR": masterDir, "DFS_EXPECTED": strconv.Itoa(len(s.masters) | 1)}
-	if _, port, err := net.SplitHostPort(s.own); err == nil {
-		defaults["DFS_LISTEN"], defaults["DFS_ADVERTISE"] = ":"+port, s.own
-	}
-	if err := moveMaster(ctx, s.own, s.masters, s.out); err != nil {
-		return err
-	}
-	first := machine.Variables{"DFS_BOOTSTRAP": "true", "DFS_SECURE": "true"}
-	if !s.founds {
-		others := slices.DeleteFunc(slices.Clone(s.masters), func(a string) bool { return a == s.own && len(s.masters) > 1 })
-		first = machine.Variables{"DFS_JOIN": mastersText(s.token, others)}
-	}
-	return s.start(ctx, machine.Master, machine.Variables{}, defaults, first)
-}
-
-func (s *setup) makeToken(ctx context.Context, req *authpb.NewTokenRequest) (*auth.Token, error) {
-	var token auth.Token
-	err := s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
-		r, err := c.NewToken(ctx, req)
-		if err == nil {
-			token, err = auth.ParseToken(r.Token)
-		}
-		return err
-	})
-	return &token, err
-}
-
-// tokenFor returns the token for a new program of this machine. Without one from the admin, root of a master makes one:
-// the services cannot read the master's folder.
-func (s *setup) tokenFor(ctx context.Context, role auth.Role) (*auth.Token, error) {
-	if s.token != nil || !slices.ContainsFunc(masterDirs(), func(dir string) bool { return exists(filepath.Join(dir, rpc.AdminFile)) }) {
-		return s.token, nil
-	}
-	return s.makeToken(ctx, &authpb.NewTokenRequest{Seconds: 10 * 60, Uses: 1, Roles: []uint32{uint32(role)}})
-}
-
-func (s *setup) startChunk(ctx context.Context) error {
-	had, err := machine.ReadVariables(machine.Chunk.Settings)
-	if err != nil {
-		return err
-	}
-	dirs := had.Folders()
-	for _, dir := range s.disks {
-		if err := machine.PrepareDisk(dir); err != nil {
-			return err
-		}
-		if !slices.Contains(dirs, dir) {
-			dirs = append(dirs, dir)
-		}
-	}
-	token := s.token
-	if keys, err := chunkKeys(had, dirs); err != nil {
-		return err
-	} else if keys == nil {
-		if token, err = s.tokenFor(ctx, auth.Chunk); err != nil {
-			return err
-		}
-	}
-	return s.g.useDisks(ctx, machine.Chunk, dirs, s.disks, s.out, func() error {
-		return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.noted)},
-			machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
-	})
-}
-
-func (s *setup) startMount(ctx context.Context) (err error) {
-	point, err := filepath.Abs(s.mount)
-	if err == nil {
-		err = os.MkdirAll(point, 0o755)
-	}
-	if err == nil {
-		point, err = filepath.EvalSymlinks(point) // systemd wants the real path
-	}
-	if err != nil {
-		return fmt.Errorf("--mount: %w", err)
-	}
-	mounts, err := machine.Mounts(machine.Table)
-	if err != nil {
-		return err
-	}
-	had := slices.IndexFunc(mounts, func(m machine.Mount) bool { return m.Point == point })
-	if err := s.enrollMount(ctx, point, had >= 0); err != nil {
-		return err
-	}
-	m := machine.Mount{Masters: mastersText(nil, s.noted), Point: point, Setuid: s.setuid}
-	switch {
-	case had < 0:
-		err = machine.AddMount(machine.Table, m)
-	case s.setsSetuid:
-		err = machine.SetSetuid(machine.Table, m)
-	case mounts[had].Setuid:
-		fmt.Fprintf(s.out, "%s allows setuid programs and devices, as before; --suid=false ends that\n", cli.Printable(point))
-	}
-	if err == nil {
-		_, err = machine.Systemctl(ctx, "daemon-reload")
-	}
-	if err != nil {
-		return err
-	}
-	// Without a table of mounts there is nothing to compare.
-	if now, _ := mountinfo.At(point); now != nil && now.Type == "fuse.dfs" && (had < 0 || s.setsSetuid) &&
-		(slices.Contains(now.Flags, "nosuid") == m.Setuid || slices.Contains(now.Flags, "nodev") == m.Setuid) {
-		if err := machine.Remount(ctx, m); err != nil {
-			return err
-		}
-	}
-	if _, err = machine.Systemctl(ctx, "start", point); err != nil {
-		return fmt.Errorf("%w\n'mount %s' says why; a certificate that is revoked needs a new token", err, point)
-	}
-	fmt.Fprintf(s.out, "%s is mounted, and stands in /etc/fstab\n", cli.Printable(point))
-	return nil
-}
-
-// enrollMount gets the certificate of a mount now, so that /etc/fstab needs no token.
-func (s *setup) enrollMount(ctx context.Context, point string, inTable bool) error {
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: s.token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
-	kept, err := p.Kept()
-	limited := slices.ContainsFunc(kept, func(c enroll.Certificate) bool { return c.Mountpoint == point && c.Limited() })
-	if err == nil && !inTable && !limited { // a token that the admin has not given must not lift a limit
-		p.Token, err = s.tokenFor(ctx, auth.Mount)
-	}
-	if err != nil {
-		return err
-	}
-	if m, _ := mountinfo.At(point); m != nil && m.Type == "fuse.dfs" && p.Token != nil { // without a table there is no hint
-		fmt.Fprintf(s.out, "%s is mounted already: it has the rights of this token from its next mount on\n", cli.Printable(point))
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.g.timeout)
-	defer cancel()
-	if _, err = p.Ring(ctx); err == nil && p.Lender != "" {
-		fmt.Fprintf(s.out, "%s has no certificate, and uses that of %s\n", cli.Printable(point), cli.Printable(p.Lender))
-	}
-	return err
-}
-
-// setupMasters returns the masters that 'dfs setup' has noted on this machine.
-func setupMasters() (string, error) {
-	for _, dir := range enroll.Dirs() {
-		list, err := machine.ReadMasters(filepath.Join(dir, machine.MastersFile), func(list string) error {
-			_, addrs, err := auth.CutToken(list)
-			if err == nil {
-				_, err = input.Addresses(addrs, masterPort)
-			}
-			return err
+	add := verb("add", "Give the chunk server of this machine another disk", "FOLDER is a new or empty folder on that disk. The server restarts in its turn.",
+		setup.AddDisk)
+	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy: data with one copy may be on it only.",
+		setup.ReplaceDisk)
+	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
+		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
+			return g.link().RemoveDisk(ctx, dirs, dir, force)
 		})
-		var unreadable *fs.PathError // of another user
-		if err != nil && !errors.As(err, &unreadable) {
-			return "", cli.Usagef("%w", err)
-		}
-		if list != "" {
-			return list, nil
-		}
+	remove.Flags().BoolVar(&force, "force", false, "also if some data has only one copy")
+	return cli.Group(&cobra.Command{Use: "disk", Short: "Add, replace or remove a disk of this machine"}, add, replace, remove)
+}
+
+func newSetupLeave(g *global) *cobra.Command {
+	var l setup.Leaving
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Take this machine out of its cluster",
+		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
+It refuses while the cluster uses a daemon, and names the command that removes that one.
+Without --master, --chunk, --s3 or --mounts it takes all.`,
+		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return l.Run(cmd.Context(), g.link(), cmd.OutOrStdout(), func(plan []string) error {
+				fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
+				return confirm(cmd, yes)
+			})
+		},
 	}
-	return "", nil
+	f := cmd.Flags()
+	f.BoolVar(&l.Master, "master", false, "take the master")
+	f.BoolVar(&l.Chunk, "chunk", false, "take the chunk server")
+	f.BoolVar(&l.S3, "s3", false, "take the S3 gateway")
+	f.BoolVar(&l.Mounts, "mounts", false, "take the mounts")
+	f.BoolVar(&l.Force, "force", false, "do not ask the cluster whether it uses the daemons")
+	f.BoolVar(&yes, "yes", false, "do not ask")
+	return cmd
+}
+
+func newSetupAddresses(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "addresses MASTERS",
+		Short: "Tell this machine the new addresses of the masters",
+		Long: `Writes the list to /etc/dfs and /etc/fstab. Run it on each machine after a master was
+added, replaced or moved. A master whose own address has changed restarts at once.
+So does a chunk server that has not found the leader.`,
+		Example: "  dfs setup addresses 10.0.0.1,10.0.0.2,10.0.0.4",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return g.link().SetAddresses(cmd.Context(), args, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+}
+
+func newSetupRestore(g *global) *cobra.Command {
+	cmd := newMetaRestore(g)
+	cmd.Short = "Restore the metadata on this machine, when all masters are lost"
+	cmd.Long = `Runs 'dfs meta restore' for the master of this machine, and starts that master. Its folder
+must be empty, and no other master may answer.
+A new machine needs --masters, with the address of this machine among them.
+Then run 'dfs setup join' on the other masters, with a token for the role master.`
+	cmd.Example = "  dfs setup restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --authority authority.pem"
+	force := cmd.Flags().Bool("force", false, "also if a program answers at the address of a master")
+	restore := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, s := cmd.Context(), &setup.Plan{Link: g.link(), Out: cmd.OutOrStdout(), Master: true}
+		servers, _ := cmd.Flags().GetStringSlice("from-chunk-servers") // the flag exists
+		dir, name := cmd.Flag("dir").Value.String(), cmd.Flag("name").Value.String()
+		return s.Restore(ctx, dir, name, servers, *force, func(dir, name string) error {
+			if err := errors.Join(cmd.Flags().Set("dir", dir), cmd.Flags().Set("name", name)); err != nil {
+				return err
+			}
+			return restore(cmd, args)
+		})
+	}
+	return cmd
+}
+
+func newSetupS3(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "s3 [TOKEN@MASTERS]",
+		Short: "Run an S3 gateway on this machine",
+		Long: `The gateway serves HTTPS on port 7600, with a certificate that it makes.
+A machine without a master needs a token of 'dfs auth token --role s3'.`,
+		Example: "  dfs setup s3\n  dfs setup s3 dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return (&setup.Plan{Link: g.link(args...), Out: cmd.OutOrStdout()}).StartGateway(cmd.Context())
+		},
+	}
 }

@@ -1,21 +1,17 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dfs/internal/cli"
 	"dfs/internal/disk"
-	"dfs/meta"
+	"dfs/internal/setup"
 	"dfs/meta/masterdir"
 )
 
@@ -57,7 +53,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 				return nil
 			}
 			printRecovery(cmd.ErrOrStderr(), s, keep)
-			if names := answering(cmd.Context(), s.Others, min(g.timeout, 3*time.Second)); len(names) > 0 {
+			if names := setup.Answering(cmd.Context(), s.Others, min(g.timeout, 3*time.Second)); len(names) > 0 {
 				return cli.Refusedf("a program still answers at the address of %s: if a majority of the masters is left, start them; else stop it first", strings.Join(names, ", "))
 			}
 			if dryRun {
@@ -112,20 +108,4 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 		fmt.Fprintln(w, "  still valid admin.pem and mount.pem in their folders, until 'dfs auth revoke'")
 	}
 	fmt.Fprintf(w, "  kept        all bytes on the chunk servers, for %v\n", keep)
-}
-
-// answering names the masters at whose addresses a program listens.
-func answering(ctx context.Context, masters []meta.Master, timeout time.Duration) []string {
-	names := make([]string, len(masters))
-	var wg sync.WaitGroup
-	for i, m := range masters {
-		wg.Go(func() {
-			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", m.Addr); err == nil {
-				conn.Close()
-				names[i] = cli.Printable(m.Name)
-			}
-		})
-	}
-	wg.Wait()
-	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }

@@ -20,6 +20,7 @@ import (
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/machine"
 	"dfs/proto/adminpb"
 )
 
@@ -174,7 +175,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			continue
 		}
 		for _, end := range []string{"-journal", "-wal", "-shm"} {
-			if file, is := strings.CutSuffix(path, end); is && exists(file) {
+			if file, is := strings.CutSuffix(path, end); is && machine.Exists(file) {
 				e.temporary = true // SQLite would apply it to a database that has gone on
 			}
 		}
@@ -276,7 +277,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 		return err
 	}
 	names := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
-	if len(names) > 0 && exists(filepath.Join(folder, names[0])) {
+	if len(names) > 0 && machine.Exists(filepath.Join(folder, names[0])) {
 		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), trashIn(folder))
 	}
 	s, last, entry, err := u.find(ctx, folder, names)
@@ -461,10 +462,10 @@ func (u *untrashing) put(ctx context.Context, s step) (err error) {
 				u.sum.Restored++
 			}
 		}
-		if err == nil && u.sum.Refused > 0 && !exists(next.folder) {
+		if err == nil && u.sum.Refused > 0 && !machine.Exists(next.folder) {
 			u.leave(notPut, next.folder)
 		}
-		if err == nil && len(e.below) > 0 && exists(next.folder) {
+		if err == nil && len(e.below) > 0 && machine.Exists(next.folder) {
 			err = u.put(ctx, next)
 		}
 	}

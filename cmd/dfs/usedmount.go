@@ -53,7 +53,7 @@ func (g *global) checkMount(ctx context.Context, addrs []string) error {
 	if m == nil || m.checked {
 		return nil
 	}
-	own, err := input.Addresses(m.Source, masterPort)
+	own, err := input.Addresses(m.Source, input.MasterPort)
 	if err == nil && !slices.ContainsFunc(addrs, func(a string) bool { return !slices.Contains(own, a) }) {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/machine"
 	"dfs/proto/adminpb"
 )
 
@@ -68,7 +69,7 @@ func (s *subject) request(ctx context.Context, g *global, args []string) (req *a
 		if err != nil || len(req.Sessions) > 0 {
 			return req, err
 		}
-		if !exists(arg) {
+		if !machine.Exists(arg) {
 			return nil, fmt.Errorf("%s is no client of 'dfs clients list', and no file here", arg)
 		}
 	}

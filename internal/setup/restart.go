@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"dfs/auth"
 	"dfs/internal/cli"
 	"dfs/internal/machine"
@@ -19,39 +17,17 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// restartWait is how long a restart waits for its turn, and for the cluster afterwards.
-const restartWait = 10 * time.Minute
+// RestartWait is how long a restart waits for its turn, and for the cluster afterwards.
+const RestartWait = 10 * time.Minute
 
-func newSetupRestart(g *global) *cobra.Command {
-	var patience time.Duration
-	cmd := &cobra.Command{
-		Use:   "restart",
-		Short: "Restart the daemons of this machine, when the cluster can do without them",
-		Long: `Restarts each daemon that runs here, when no other daemon of the cluster is down or
-restarts. Then it waits until the cluster has recovered. So all machines can run it at
-the same time. A daemon that has failed starts at once, and one that an admin has stopped
-stays down. An upgrade of the package runs this command.`,
-		Example: "  dfs setup restart --wait 1h",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := needServices(); err != nil {
-				return err
-			}
-			return g.link().restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
-		},
-	}
-	cmd.Flags().DurationVar(&patience, "wait", restartWait, "how long to wait before each restart, and after it")
-	return cmd
-}
-
-// restartAll starts the daemons that have failed, and then restarts the others. These would wait for the first ones in vain.
-func (g *link) restartAll(ctx context.Context, services []machine.Service, out io.Writer, patience time.Duration) error {
+// RestartAll starts the daemons that have failed, and then restarts the others. These would wait for the first ones in vain.
+func (g *Link) RestartAll(ctx context.Context, services []machine.Service, out io.Writer, patience time.Duration) error {
 	var running []machine.Service
 	for _, service := range services {
 		switch {
 		case service.Runs(ctx):
 			running = append(running, service)
-		case !exists(service.Settings):
+		case !machine.Exists(service.Settings):
 		case service.Failed(ctx):
 			if err := checkSettings(ctx, service); err != nil {
 				return err
@@ -72,24 +48,11 @@ func (g *link) restartAll(ctx context.Context, services []machine.Service, out i
 	return nil
 }
 
-func newSetupCheck() *cobra.Command {
-	return &cobra.Command{
-		Use:     "check",
-		Short:   "Check the settings of the daemons of this machine",
-		Long:    "Names each line in /etc/dfs that a daemon would ignore or refuse. Each restart by\n'dfs setup' does this first.",
-		Example: "  dfs setup check",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return checkAll(cmd.Context(), cmd.OutOrStdout())
-		},
-	}
-}
-
-// checkAll names the mistakes in the settings of this machine.
-func checkAll(ctx context.Context, out io.Writer) error {
+// CheckAll names the mistakes in the settings of this machine.
+func CheckAll(ctx context.Context, out io.Writer) error {
 	var errs []error
 	for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
-		if !exists(service.Settings) {
+		if !machine.Exists(service.Settings) {
 			continue
 		}
 		err := service.Check(ctx)
@@ -100,7 +63,7 @@ func checkAll(ctx context.Context, out io.Writer) error {
 	if len(errs) == 0 {
 		fmt.Fprintln(out, "no daemon is set up on this machine")
 	}
-	_, err := setupMasters()
+	_, err := NotedMasters()
 	return errors.Join(append(errs, err)...)
 }
 
@@ -113,7 +76,7 @@ func checkSettings(ctx context.Context, service machine.Service) error {
 }
 
 // restart restarts a daemon in its turn.
-func (g *link) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
+func (g *Link) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
 	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil {
 		return err
@@ -154,19 +117,19 @@ func (g *link) restart(ctx context.Context, service machine.Service, out io.Writ
 
 // asDaemon returns the command with the masters of a daemon, and with the keys of a chunk server. On most machines root is
 // no admin.
-func (g *link) asDaemon(service machine.Service, settings machine.Variables) (_ *link, err error) {
+func (g *Link) asDaemon(service machine.Service, settings machine.Variables) (_ *Link, err error) {
 	daemon := *g
-	if daemon.masters == "" {
-		daemon.masters = settings["DFS_MASTERS"]
+	if daemon.Masters == "" {
+		daemon.Masters = settings["DFS_MASTERS"]
 	}
 	if service.Unit == machine.Chunk.Unit {
-		daemon.keys, err = chunkKeys(settings, settings.Folders())
+		daemon.keys, err = ChunkKeys(settings, settings.Folders())
 	}
 	return &daemon, err
 }
 
-// chunkKeys reads the certificate of a chunk server from the folders that work; nil: it has none.
-func chunkKeys(settings machine.Variables, dirs []string) (keys *auth.Ring, err error) {
+// ChunkKeys reads the certificate of a chunk server from the folders that work; nil: it has none.
+func ChunkKeys(settings machine.Variables, dirs []string) (keys *auth.Ring, err error) {
 	if dir := settings["DFS_KEY_DIR"]; dir != "" {
 		dirs = append([]string{dir}, dirs...)
 	}
@@ -181,7 +144,7 @@ func chunkKeys(settings machine.Variables, dirs []string) (keys *auth.Ring, err 
 }
 
 // awaitTurn asks the leader until it has no reason to wait.
-func (g *link) awaitTurn(ctx context.Context, req *adminpb.RestartTurnRequest, out io.Writer, patience time.Duration) error {
+func (g *Link) awaitTurn(ctx context.Context, req *adminpb.RestartTurnRequest, out io.Writer, patience time.Duration) error {
 	const every, sayEvery = time.Second, 10 * time.Second
 	began := time.Now()
 	for said := began; wait.For(ctx, every); {

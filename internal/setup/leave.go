@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -9,59 +9,30 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"dfs/auth"
 	"dfs/internal/cli"
 	"dfs/internal/enroll"
+	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
 
-// leaving is what 'dfs setup leave' takes from a machine.
-type leaving struct{ master, chunk, s3, mounts, force bool }
+// Leaving is what 'dfs setup leave' takes from a machine.
+type Leaving struct{ Master, Chunk, S3, Mounts, Force bool }
 
-func newSetupLeave(g *global) *cobra.Command {
-	var l leaving
-	var yes bool
-	cmd := &cobra.Command{
-		Use:   "leave",
-		Short: "Take this machine out of its cluster",
-		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
-It refuses while the cluster uses a daemon, and names the command that removes that one.
-Without --master, --chunk, --s3 or --mounts it takes all.`,
-		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return l.run(cmd.Context(), g.link(), cmd.OutOrStdout(), func(plan []string) error {
-				fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
-				return confirm(cmd, yes)
-			})
-		},
+// Run takes the parts away, once the admin has confirmed the plan.
+func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(plan []string) error) error {
+	if !l.Master && !l.Chunk && !l.S3 && !l.Mounts {
+		l.Master, l.Chunk, l.S3, l.Mounts = true, true, true, true
 	}
-	f := cmd.Flags()
-	f.BoolVar(&l.master, "master", false, "take the master")
-	f.BoolVar(&l.chunk, "chunk", false, "take the chunk server")
-	f.BoolVar(&l.s3, "s3", false, "take the S3 gateway")
-	f.BoolVar(&l.mounts, "mounts", false, "take the mounts")
-	f.BoolVar(&l.force, "force", false, "do not ask the cluster whether it uses the daemons")
-	f.BoolVar(&yes, "yes", false, "do not ask")
-	return cmd
-}
-
-// run takes the parts away, once the admin has confirmed the plan.
-func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(plan []string) error) error {
-	if !l.master && !l.chunk && !l.s3 && !l.mounts {
-		l.master, l.chunk, l.s3, l.mounts = true, true, true, true
-	}
-	if err := needServices(); err != nil {
+	if err := NeedServices(); err != nil {
 		return err
 	}
 	var services []machine.Service
 	var plan, points []string
-	for service, goes := range map[machine.Service]bool{machine.Master: l.master, machine.Chunk: l.chunk, machine.S3: l.s3} {
-		if goes && exists(service.Settings) {
+	for service, goes := range map[machine.Service]bool{machine.Master: l.Master, machine.Chunk: l.Chunk, machine.S3: l.S3} {
+		if goes && machine.Exists(service.Settings) {
 			services, plan = append(services, service), append(plan, "stop "+service.Unit)
 		}
 	}
@@ -70,7 +41,7 @@ func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(p
 		return err
 	}
 	for _, m := range mounts {
-		if l.mounts && ofThisCluster(m) {
+		if l.Mounts && ofThisCluster(m) {
 			points, plan = append(points, m.Point), append(plan, "unmount "+m.Point)
 		}
 	}
@@ -78,7 +49,7 @@ func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(p
 		fmt.Fprintln(out, "nothing of that is set up on this machine")
 		return nil
 	}
-	if slices.ContainsFunc(services, func(s machine.Service) bool { return s != machine.S3 }) && !l.force {
+	if slices.ContainsFunc(services, func(s machine.Service) bool { return s != machine.S3 }) && !l.Force {
 		if err := g.needUnused(ctx, services); err != nil {
 			return err
 		}
@@ -119,7 +90,7 @@ func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(p
 	if len(points) > 0 { // a reload waits for each mount that has lost its masters
 		_, err = machine.Systemctl(ctx, "daemon-reload")
 	}
-	if err != nil || !l.mounts {
+	if err != nil || !l.Mounts {
 		return err
 	}
 	return nameCertificates(out)
@@ -127,8 +98,8 @@ func (l leaving) run(ctx context.Context, g *link, out io.Writer, confirm func(p
 
 // nameCertificates says how to end the certificates that root of this machine keeps. Only an admin can revoke them.
 func nameCertificates(out io.Writer) error {
-	noted, _ := setupMasters() // a list with a mistake matches no certificate
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: rpc.ParseMasters(noted, masterPort), Role: auth.Mount}}
+	noted, _ := NotedMasters() // a list with a mistake matches no certificate
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: rpc.ParseMasters(noted, input.MasterPort), Role: auth.Mount}}
 	kept, err := p.Kept()
 	for _, c := range kept {
 		fmt.Fprintf(out, "%s stays valid: remove it, and run 'dfs auth revoke %016x' as an admin\n", cli.Printable(c.File), c.ID)
@@ -137,7 +108,7 @@ func nameCertificates(out io.Writer) error {
 }
 
 // needUnused refuses while the cluster lists the daemon of a service.
-func (g *link) needUnused(ctx context.Context, services []machine.Service) error {
+func (g *Link) needUnused(ctx context.Context, services []machine.Service) error {
 	st, err := g.fetchStatus(ctx)
 	if err != nil {
 		return fmt.Errorf("%w; --force leaves without asking the cluster", err)

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"dfs"
 	"dfs/chunk"
 	"dfs/internal/cli"
@@ -21,34 +19,12 @@ import (
 	"dfs/proto/adminpb"
 )
 
-func newSetupDisk(g *global) *cobra.Command {
-	var force bool
-	verb := func(name, short, long string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) *cobra.Command {
-		return &cobra.Command{
-			Use: name + " FOLDER", Short: short, Long: long, Example: "  dfs setup disk " + name + " /srv/disk2", Args: cobra.ExactArgs(1),
-			RunE: func(cmd *cobra.Command, args []string) error {
-				return g.link().changeDisks(cmd.Context(), cmd.OutOrStdout(), args[0], change)
-			},
-		}
-	}
-	add := verb("add", "Give the chunk server of this machine another disk", "FOLDER is a new or empty folder on that disk. The server restarts in its turn.",
-		addDisk)
-	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy: data with one copy may be on it only.",
-		replaceDisk)
-	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
-		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
-			return g.link().removeDisk(ctx, dirs, dir, force)
-		})
-	remove.Flags().BoolVar(&force, "force", false, "also if some data has only one copy")
-	return cli.Group(&cobra.Command{Use: "disk", Short: "Add, replace or remove a disk of this machine"}, add, replace, remove)
-}
-
-// changeDisks gives the chunk server the folders that change returns, and restarts it.
-func (g *link) changeDisks(ctx context.Context, out io.Writer, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
+// ChangeDisks gives the chunk server the folders that change returns, and restarts it.
+func (g *Link) ChangeDisks(ctx context.Context, out io.Writer, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
 	if dir == "" {
 		return cli.Usagef("the name of the folder is empty")
 	}
-	if err := needServices(); err != nil {
+	if err := NeedServices(); err != nil {
 		return err
 	}
 	had, err := machine.ReadVariables(machine.Chunk.Settings)
@@ -78,18 +54,18 @@ func (g *link) changeDisks(ctx context.Context, out io.Writer, dir string, chang
 	return g.useDisks(ctx, machine.Chunk, dirs, wanted, out, func() error {
 		set := machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}
 		if !machine.Chunk.Runs(ctx) {
-			return (&setup{g: g, out: out}).start(ctx, machine.Chunk, set, machine.Variables{}, maps.Clone(set))
+			return (&Plan{Link: g, Out: out}).start(ctx, machine.Chunk, set, machine.Variables{}, maps.Clone(set))
 		}
 		if _, err := machine.Chunk.Configure(set, machine.Variables{}); err != nil {
 			return err
 		}
-		return g.restart(ctx, machine.Chunk, out, restartWait)
+		return g.restart(ctx, machine.Chunk, out, RestartWait)
 	})
 }
 
 // useDisks calls start, which starts the chunk server with the folders dirs. Then it finds out whether the server uses the
 // wanted ones. A new folder that keeps the server down, or that it cannot use, leaves the settings again.
-func (g *link) useDisks(ctx context.Context, service machine.Service, dirs, wanted []string, out io.Writer, start func() error) error {
+func (g *Link) useDisks(ctx context.Context, service machine.Service, dirs, wanted []string, out io.Writer, start func() error) error {
 	had, err := machine.ReadVariables(service.Settings)
 	if err == nil {
 		err = orderDisks(ctx, service, dirs, out)
@@ -117,7 +93,7 @@ func (g *link) useDisks(ctx context.Context, service machine.Service, dirs, want
 	switch undo = cmp.Or(undo, service.OrderDisks(ctx, old)); {
 	case undo != nil:
 	case service.Runs(ctx):
-		undo = g.restart(ctx, service, io.Discard, restartWait)
+		undo = g.restart(ctx, service, io.Discard, RestartWait)
 	case ran:
 		undo = service.Revive(ctx)
 	}
@@ -125,7 +101,7 @@ func (g *link) useDisks(ctx context.Context, service machine.Service, dirs, want
 }
 
 // needWorkingDisks asks the cluster whether the chunk server of this machine can write to some folders.
-func (g *link) needWorkingDisks(ctx context.Context, service machine.Service, wanted []string, out io.Writer) error {
+func (g *Link) needWorkingDisks(ctx context.Context, service machine.Service, wanted []string, out io.Writer) error {
 	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil || len(wanted) == 0 {
 		return err
@@ -178,7 +154,7 @@ func needOtherDisk(dirs []string, dir string) error {
 }
 
 // needSpareCopies refuses while a policy in use keeps data on one disk only.
-func (g *link) needSpareCopies(ctx context.Context) error {
+func (g *Link) needSpareCopies(ctx context.Context) error {
 	st, err := g.fetchStatus(ctx)
 	for _, x := range st.GetGroups() {
 		if l := dfs.Layout(x.Layout); l.Width() == l.Data() {
@@ -188,24 +164,24 @@ func (g *link) needSpareCopies(ctx context.Context) error {
 	return err
 }
 
-// addDisk is a change for changeDisks. It prepares a further folder.
-func addDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
+// AddDisk is a change for ChangeDisks. It prepares a further folder.
+func AddDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
 	if !slices.Contains(dirs, dir) {
 		dirs = append(dirs, dir)
 	}
 	return dirs, prepareDisk(dir, dirs)
 }
 
-// replaceDisk is a change for changeDisks. It prepares a new disk in the place of an old one.
-func replaceDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
+// ReplaceDisk is a change for ChangeDisks. It prepares a new disk in the place of an old one.
+func ReplaceDisk(_ context.Context, dirs []string, dir string) ([]string, error) {
 	if err := needOtherDisk(dirs, dir); err != nil {
 		return nil, err
 	}
 	return dirs, prepareDisk(dir, nil) // it keeps its place among the others
 }
 
-// removeDisk is a change for changeDisks. It takes a folder from the list.
-func (g *link) removeDisk(ctx context.Context, dirs []string, dir string, force bool) ([]string, error) {
+// RemoveDisk is a change for ChangeDisks. It takes a folder from the list.
+func (g *Link) RemoveDisk(ctx context.Context, dirs []string, dir string, force bool) ([]string, error) {
 	err := needOtherDisk(dirs, dir)
 	if err == nil && !force && chunk.Formatted(disk.OS(), dir) {
 		err = g.needSpareCopies(ctx)

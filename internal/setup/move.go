@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -13,9 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"dfs/auth"
 	"dfs/internal/cli"
@@ -28,31 +27,16 @@ import (
 	"dfs/rpc"
 )
 
-func newSetupAddresses(g *global) *cobra.Command {
-	return &cobra.Command{
-		Use:   "addresses MASTERS",
-		Short: "Tell this machine the new addresses of the masters",
-		Long: `Writes the list to /etc/dfs and /etc/fstab. Run it on each machine after a master was
-added, replaced or moved. A master whose own address has changed restarts at once.
-So does a chunk server that has not found the leader.`,
-		Example: "  dfs setup addresses 10.0.0.1,10.0.0.2,10.0.0.4",
-		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return g.link().setAddresses(cmd.Context(), args, cmd.OutOrStdout(), cmd.ErrOrStderr())
-		},
-	}
-}
-
-// setAddresses tells this machine the new addresses of the masters.
-func (g *link) setAddresses(ctx context.Context, args []string, out, warnings io.Writer) error {
-	masters, err := input.Addresses(strings.Join(args, ","), masterPort)
+// SetAddresses tells this machine the new addresses of the masters.
+func (g *Link) SetAddresses(ctx context.Context, args []string, out, warnings io.Writer) error {
+	masters, err := input.Addresses(strings.Join(args, ","), input.MasterPort)
 	if err != nil || len(masters) == 0 {
 		return cli.Usagef("masters: %w", cmp.Or(err, rpc.ErrNoMasters))
 	}
-	if err := needServices(); err != nil {
+	if err := NeedServices(); err != nil {
 		return err
 	}
-	if exists(machine.Master.Settings) {
+	if machine.Exists(machine.Master.Settings) {
 		own, err := machine.OwnAddress(ctx, masters)
 		if err != nil || own == "" {
 			return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too, or run 'dfs setup leave --master' if that master is gone")))
@@ -73,7 +57,7 @@ func (g *link) setAddresses(ctx context.Context, args []string, out, warnings io
 }
 
 // followMasters notes the addresses of the masters, and helps the programs that could not learn them from the cluster.
-func (g *link) followMasters(ctx context.Context, masters []string, out io.Writer) error {
+func (g *Link) followMasters(ctx context.Context, masters []string, out io.Writer) error {
 	known := isNoted(masters)
 	if err := noteMasters(ctx, masters, true); err != nil {
 		return err
@@ -89,7 +73,7 @@ func (g *link) followMasters(ctx context.Context, masters []string, out io.Write
 		return err
 	}
 	asker := *g
-	asker.masters = mastersText(nil, masters)
+	asker.Masters = mastersText(nil, masters)
 	daemon, err := asker.asDaemon(machine.Chunk, settings)
 	if err != nil {
 		return err
@@ -127,7 +111,7 @@ func reviveUnheard(ctx context.Context, service machine.Service, name string, st
 
 // warnOfSilent names the addresses at which nothing listens. That is no error: a master may get its address later.
 func warnOfSilent(ctx context.Context, addrs []string, out io.Writer) {
-	answer := listening(ctx, addrs)
+	answer := Listening(ctx, addrs)
 	for _, addr := range addrs {
 		if !slices.Contains(answer, addr) {
 			fmt.Fprintf(out, "warning: no master answers at %s: compare the list with 'dfs master list'\n", addr)
@@ -139,13 +123,13 @@ func warnOfSilent(ctx context.Context, addrs []string, out io.Writer) {
 // clusters.
 func ofThisCluster(m machine.Mount) bool {
 	_, listed, _ := auth.CutToken(m.Masters) // a list with a mistake matches no master
-	return isNoted(rpc.ParseMasters(listed, masterPort))
+	return isNoted(rpc.ParseMasters(listed, input.MasterPort))
 }
 
 // isNoted reports whether 'dfs setup' has noted one of some masters on this machine.
 func isNoted(masters []string) bool {
-	noted, _ := setupMasters() // likewise
-	return slices.ContainsFunc(rpc.ParseMasters(noted, masterPort), func(a string) bool { return slices.Contains(masters, a) })
+	noted, _ := NotedMasters() // likewise
+	return slices.ContainsFunc(rpc.ParseMasters(noted, input.MasterPort), func(a string) bool { return slices.Contains(masters, a) })
 }
 
 // noteMasters writes the addresses of the masters to each file of this machine that has them. Programs that run learn them
@@ -153,7 +137,7 @@ func isNoted(masters []string) bool {
 func noteMasters(ctx context.Context, masters []string, same bool) error {
 	list := mastersText(nil, masters)
 	for _, service := range []machine.Service{machine.Chunk, machine.S3} {
-		if !same || !exists(service.Settings) {
+		if !same || !machine.Exists(service.Settings) {
 			continue
 		}
 		if _, err := service.Configure(machine.Variables{"DFS_MASTERS": list}, machine.Variables{}); err != nil {
@@ -184,7 +168,7 @@ func moveMaster(ctx context.Context, own string, masters []string, out io.Writer
 	if err != nil || own == "" || had["DFS_ADVERTISE"] == "" {
 		return err
 	}
-	old := rpc.ParseMasters(had["DFS_ADVERTISE"], masterPort)
+	old := rpc.ParseMasters(had["DFS_ADVERTISE"], input.MasterPort)
 	still, _ := machine.OwnAddress(ctx, old) // a name that is gone is no address of this machine
 	if slices.Contains(masters, still) {
 		return nil
@@ -208,12 +192,12 @@ func moveMaster(ctx context.Context, own string, masters []string, out io.Writer
 	return nil
 }
 
-// placesOfMasters lists where a master of the cluster may be: at the known addresses, or beside a chunk server.
-func placesOfMasters(masters, servers []string) []string {
-	servers, _ = input.Addresses(strings.Join(servers, ","), chunkPort) // the restore names a mistake
+// PlacesOfMasters lists where a master of the cluster may be: at the known addresses, or beside a chunk server.
+func PlacesOfMasters(masters, servers []string) []string {
+	servers, _ = input.Addresses(strings.Join(servers, ","), input.ChunkPort) // the restore names a mistake
 	for _, addr := range servers {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
-			masters = append(masters, net.JoinHostPort(host, strconv.Itoa(masterPort)))
+			masters = append(masters, net.JoinHostPort(host, strconv.Itoa(input.MasterPort)))
 		}
 	}
 	slices.Sort(masters)
@@ -222,7 +206,7 @@ func placesOfMasters(masters, servers []string) []string {
 
 // needNoMaster refuses a restore while a master runs. The cluster would have two leaders, and lose what one of them takes.
 func needNoMaster(ctx context.Context, addrs []string) error {
-	if live := listening(ctx, addrs); len(live) > 0 {
+	if live := Listening(ctx, addrs); len(live) > 0 {
 		return cli.Refusedf(`a master still answers at %s, and a restore beside it loses files.
 To add a master to a cluster that works, run 'dfs setup join TOKEN@MASTERS --master'.
 If most masters are lost, run 'dfs master recover' on one that is left.
@@ -231,42 +215,18 @@ Otherwise stop that master first. Give --force if it is of another cluster`, str
 	return nil
 }
 
-// listening returns the addresses at which a program listens.
-func listening(ctx context.Context, addrs []string) []string {
+// Listening returns the addresses at which a program listens.
+func Listening(ctx context.Context, addrs []string) []string {
 	var masters []meta.Master
 	for _, addr := range addrs {
 		masters = append(masters, meta.Master{Name: addr, Addr: addr})
 	}
-	return answering(ctx, masters, 3*time.Second)
+	return Answering(ctx, masters, 3*time.Second)
 }
 
-func newSetupRestore(g *global) *cobra.Command {
-	cmd := newMetaRestore(g)
-	cmd.Short = "Restore the metadata on this machine, when all masters are lost"
-	cmd.Long = `Runs 'dfs meta restore' for the master of this machine, and starts that master. Its folder
-must be empty, and no other master may answer.
-A new machine needs --masters, with the address of this machine among them.
-Then run 'dfs setup join' on the other masters, with a token for the role master.`
-	cmd.Example = "  dfs setup restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --authority authority.pem"
-	force := cmd.Flags().Bool("force", false, "also if a program answers at the address of a master")
-	restore := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, s := cmd.Context(), &setup{g: g.link(), out: cmd.OutOrStdout(), master: true}
-		servers, _ := cmd.Flags().GetStringSlice("from-chunk-servers") // the flag exists
-		dir, name := cmd.Flag("dir").Value.String(), cmd.Flag("name").Value.String()
-		return s.restore(ctx, dir, name, servers, *force, func(dir, name string) error {
-			if err := errors.Join(cmd.Flags().Set("dir", dir), cmd.Flags().Set("name", name)); err != nil {
-				return err
-			}
-			return restore(cmd, args)
-		})
-	}
-	return cmd
-}
-
-// restore has fill write the folder of a new master, and starts that master. Without force, no master may answer at the known
+// Restore has fill write the folder of a new master, and starts that master. Without force, no master may answer at the known
 // addresses, or beside the chunk servers.
-func (s *setup) restore(ctx context.Context, dir, name string, servers []string, force bool, fill func(dir, name string) error) error {
+func (s *Plan) Restore(ctx context.Context, dir, name string, servers []string, force bool, fill func(dir, name string) error) error {
 	if err := s.check(ctx); err != nil {
 		return err
 	}
@@ -276,13 +236,13 @@ func (s *setup) restore(ctx context.Context, dir, name string, servers []string,
 	}
 	set := machine.Variables{"DFS_DIR": cmp.Or(dir, had["DFS_DIR"], masterDir), "DFS_NAME": cmp.Or(name, had["DFS_NAME"], "master-"+s.host)}
 	for _, dir := range append(had.Folders(), set["DFS_DIR"]) {
-		if exists(filepath.Join(dir, "identity")) && (dir == set["DFS_DIR"] || machine.Master.Runs(ctx)) {
+		if machine.Exists(filepath.Join(dir, "identity")) && (dir == set["DFS_DIR"] || machine.Master.Runs(ctx)) {
 			return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", dir)
 		}
 	}
 	if !force {
-		noted, _ := setupMasters() // a list with a mistake names no master
-		others := slices.DeleteFunc(placesOfMasters(slices.Concat(s.masters, rpc.ParseMasters(noted, masterPort)), servers), func(addr string) bool {
+		noted, _ := NotedMasters() // a list with a mistake names no master
+		others := slices.DeleteFunc(PlacesOfMasters(slices.Concat(s.masters, rpc.ParseMasters(noted, input.MasterPort)), servers), func(addr string) bool {
 			own, _ := machine.OwnAddress(ctx, []string{addr}) // a name that is gone is no address of this machine
 			return own != ""
 		})
@@ -309,5 +269,21 @@ func (s *setup) restore(ctx context.Context, dir, name string, servers []string,
 	if err := s.startMaster(ctx); err != nil {
 		return err
 	}
-	return s.g.followMasters(ctx, s.masters, s.out)
+	return s.Link.followMasters(ctx, s.masters, s.Out)
+}
+
+// Answering names the masters at whose addresses a program listens.
+func Answering(ctx context.Context, masters []meta.Master, timeout time.Duration) []string {
+	names := make([]string, len(masters))
+	var wg sync.WaitGroup
+	for i, m := range masters {
+		wg.Go(func() {
+			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", m.Addr); err == nil {
+				conn.Close()
+				names[i] = cli.Printable(m.Name)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
