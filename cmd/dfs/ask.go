@@ -24,7 +24,7 @@ var errNotByMount = errors.New("the mount cannot ask the masters")
 
 // ask asks the masters about a path on a mount, through the mount and with the rights of this user. So it needs neither
 // a certificate nor an address. The user must be able to read the file.
-func (g *global) ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
+func (g *environment) ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
 	b, err := proto.Marshal(question)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (g *global) ask(ctx context.Context, path string, question *adminpb.Questio
 
 // onMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
 // The masters of this command must be those of the mount from then on.
-func onMount[T any](ctx context.Context, g *global, path string, call func() (T, error)) (result T, err error) {
+func onMount[T any](ctx context.Context, g *environment, path string, call func() (T, error)) (result T, err error) {
 	type ended struct {
 		mount  mountinfo.Mount
 		result T

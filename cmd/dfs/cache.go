@@ -92,7 +92,7 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 
 // cacheOf returns the state of the cache of a path's mount.
 func (g *global) cacheOf(ctx context.Context, path string) (diskcache.Answer, error) {
-	answer, err := onMount(ctx, g, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
+	answer, err := onMount(ctx, &g.environment, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
 	if errors.Is(err, errNotMounted) {
 		err = fmt.Errorf("%s is on no mount of dfs: name a path on the mount that has the cache", path)
 	}

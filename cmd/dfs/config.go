@@ -38,12 +38,12 @@ overrides the flag of a daemon. Without it, each daemon uses its own flag.`,
 }
 
 // fetchConfig lists all settings, or only the named one.
-func (g *global) fetchConfig(ctx context.Context, name string) (configView, error) {
+func (g *environment) fetchConfig(ctx context.Context, name string) (configView, error) {
 	return g.fetchConfigAt(ctx, "", name)
 }
 
 // fetchConfigAt asks the cluster that a path on a mount leads to.
-func (g *global) fetchConfigAt(ctx context.Context, path, name string) (v configView, err error) {
+func (g *environment) fetchConfigAt(ctx context.Context, path, name string) (v configView, err error) {
 	v.Schema = "dfs.config/v1"
 	var reply *adminpb.ConfigReply
 	err = g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {

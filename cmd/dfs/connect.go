@@ -32,8 +32,8 @@ import (
 	"dfs/rpc"
 )
 
-// global has the flags of every command.
-type global struct {
+// environment has the flags of every command.
+type environment struct {
 	masters string
 	token   *auth.Token // that stood before the masters; nil: none
 	keys    *auth.Ring  // of a daemon that the command speaks for; nil: it is an admin
@@ -43,13 +43,13 @@ type global struct {
 	mount   *usedMount // that has given an inode number to this command; nil: none
 }
 
-func (g *global) register(f *pflag.FlagSet) {
+func (g *environment) register(f *pflag.FlagSet) {
 	f.StringVar(&g.masters, "masters", "", "addresses of the masters, separated by commas (DFS_MASTERS)")
 	f.StringVarP(&g.output, "output", "o", "table", "table, wide, json, yaml or name")
 	f.DurationVar(&g.timeout, "timeout", 10*time.Second, "how long to wait for the cluster")
 }
 
-func (g *global) check() error {
+func (g *environment) check() error {
 	if strings.EqualFold(strings.TrimSpace(g.output), "yml") {
 		g.output = "yaml"
 	}
@@ -66,7 +66,7 @@ func (g *global) check() error {
 
 // addresses lists the masters: those given, those of a mount (see defaultMasters), or those of this machine. It refuses given masters of
 // another cluster than the mount that this command has an inode number from.
-func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
+func (g *environment) addresses(ctx context.Context, path string) ([]string, error) {
 	list := g.masters
 	if list == "" {
 		list = g.defaultMasters(path)
@@ -93,7 +93,7 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 }
 
 // connect returns a client with the admin's certificate, if the cluster has certificates.
-func (g *global) connect(addrs []string) *adminclient.Client {
+func (g *environment) connect(addrs []string) *adminclient.Client {
 	cfg := adminclient.Config{Masters: addrs, Token: g.token, Keys: g.keys, Timeout: g.timeout, MasterDirs: setup.MasterDirs()}
 	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil && g.keys == nil { // only root may read them
 		cfg.Spare, _ = setup.ChunkKeys(settings, settings.Folders()) // without them the masters say what to do
@@ -103,7 +103,7 @@ func (g *global) connect(addrs []string) *adminclient.Client {
 
 // dial opens a session for a command. A client would take the certificate of any mount of this machine, which may be read-only
 // or revoked. So an admin's certificate comes first, if the command has found one, and else after a revoked one.
-func (g *global) dial(ctx context.Context, cfg client.Config) (*client.FS, error) {
+func (g *environment) dial(ctx context.Context, cfg client.Config) (*client.FS, error) {
 	isAdmin := func(r *auth.Ring) bool { return len(r.All()) > 0 && r.All()[0].Role == auth.Admin }
 	if isAdmin(g.used) {
 		cfg.Keys = g.used
@@ -132,18 +132,18 @@ func withExitCode(err error) error {
 }
 
 // lacksRole reports whether the masters would refuse a method to the certificates of the last call. They log each refusal.
-func (g *global) lacksRole(method string) bool {
+func (g *environment) lacksRole(method string) bool {
 	all := g.used.All()
 	return len(all) > 0 && !slices.ContainsFunc(all, func(k *auth.Keys) bool { return k.Role.MayCall(method) })
 }
 
 // admin calls the leading master's admin service, within the time allowed.
-func (g *global) admin(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
+func (g *environment) admin(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
 	return g.leader(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, adminpb.NewAdminClient(conn)) })
 }
 
 // leaderTime is for deadlines that the cluster will judge, because the clock of this machine may be wrong.
-func (g *global) leaderTime(ctx context.Context) (now time.Time, err error) {
+func (g *environment) leaderTime(ctx context.Context) (now time.Time, err error) {
 	err = g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		status, err := c.Status(ctx, &adminpb.StatusRequest{})
 		if now = time.Now(); status.GetTimeNanos() != 0 { // the oldest versions do not tell
@@ -155,7 +155,7 @@ func (g *global) leaderTime(ctx context.Context) (now time.Time, err error) {
 }
 
 // leader calls the leading master, within the time allowed.
-func (g *global) leader(ctx context.Context, path string, fn func(context.Context, *grpc.ClientConn) error) error {
+func (g *environment) leader(ctx context.Context, path string, fn func(context.Context, *grpc.ClientConn) error) error {
 	addrs, err := g.addresses(ctx, path)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func login() string {
 }
 
 // adminStream is admin for a reply that comes as a stream, without a time limit.
-func (g *global) adminStream(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
+func (g *environment) adminStream(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
 	addrs, err := g.addresses(ctx, path)
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ type target struct {
 
 // resolve finds the target of a path. A path on a mount becomes its inode number, which the mount shows as st_ino.
 // When resolve returns, the masters have all changes that the mount shows there.
-func (g *global) resolve(ctx context.Context, path string, fromRoot bool) (target, error) {
+func (g *environment) resolve(ctx context.Context, path string, fromRoot bool) (target, error) {
 	if fromRoot && !utf8.ValidString(path) {
 		return g.lookUp(ctx, path)
 	}
@@ -214,7 +214,7 @@ func (g *global) resolve(ctx context.Context, path string, fromRoot bool) (targe
 
 // lookUp resolves a path from the root of the file system. It is for paths that are not UTF-8, which admin requests
 // cannot carry.
-func (g *global) lookUp(ctx context.Context, path string) (target, error) {
+func (g *environment) lookUp(ctx context.Context, path string) (target, error) {
 	addrs, err := g.addresses(ctx, "")
 	if err != nil {
 		return target{}, err

@@ -272,7 +272,7 @@ const healthyTimeout = 2 * time.Minute
 func (d *dev) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	masters := (&global{timeout: healthyTimeout}).connect(d.masters)
+	masters := (&global{environment{timeout: healthyTimeout}}).connect(d.masters)
 	defer masters.Close()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()

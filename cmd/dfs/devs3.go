@@ -33,7 +33,7 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 	if err != nil {
 		return "", err
 	}
-	g, url := &global{masters: strings.Join(d.masters, ","), timeout: d.o.opTimeout}, "http://"+addrs[0]
+	g, url := &global{environment{masters: strings.Join(d.masters, ","), timeout: d.o.opTimeout}}, "http://"+addrs[0]
 	cmd := exec.Command(program, "--masters", g.masters, "--listen", addrs[0], "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {

@@ -40,7 +40,7 @@ func (f *folderFlags) given(cmd *cobra.Command) (bool, error) {
 }
 
 // folder returns the inode of the folder, which must exist; 0: the whole file system.
-func (f *folderFlags) folder(g *global, cmd *cobra.Command) (uint64, error) {
+func (f *folderFlags) folder(g *verbs, cmd *cobra.Command) (uint64, error) {
 	if given, err := f.given(cmd); !given {
 		return 0, err
 	}
@@ -52,7 +52,7 @@ func (f *folderFlags) folder(g *global, cmd *cobra.Command) (uint64, error) {
 }
 
 // target returns the path, which need not exist; nil: the whole file system.
-func (f *folderFlags) target(g *global, cmd *cobra.Command) (*adminpb.Target, error) {
+func (f *folderFlags) target(g *verbs, cmd *cobra.Command) (*adminpb.Target, error) {
 	if given, err := f.given(cmd); !given {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func scheduleSpans(s *adminpb.Schedule) map[string]*int64 {
 }
 
 // folderSchedule changes some values of the schedule that counts in a folder, and shows it.
-func (g *global) folderSchedule(cmd *cobra.Command, folder uint64, given string, set map[string]string, inherit bool) error {
+func (g *verbs) folderSchedule(cmd *cobra.Command, folder uint64, given string, set map[string]string, inherit bool) error {
 	var s *adminpb.Schedule
 	call := func(req *adminpb.FolderScheduleRequest) error {
 		return ofFolders(g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
@@ -140,7 +140,7 @@ type schedulesView struct {
 }
 
 // listSchedules lists the folders with schedules of their own.
-func (g *global) listSchedules(cmd *cobra.Command) error {
+func (g *verbs) listSchedules(cmd *cobra.Command) error {
 	var list []*adminpb.Schedule
 	for req, more := (&adminpb.FolderSchedulesRequest{}), true; more; more = req.After != 0 {
 		err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {

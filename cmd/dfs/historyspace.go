@@ -32,13 +32,13 @@ type folderUsageView struct {
 }
 
 // withHistorySpace adds the verbs that bound the space of history to 'dfs snapshot'.
-func withHistorySpace(g *global, snapshot *cobra.Command) *cobra.Command {
+func withHistorySpace(g *verbs, snapshot *cobra.Command) *cobra.Command {
 	snapshot.AddCommand(newSnapshotUsage(g), newSnapshotLimit(g), newSnapshotHold(g, false), newSnapshotHold(g, true))
 	return snapshot
 }
 
 // namedFolder returns the target of a folder that must exist.
-func (g *global) namedFolder(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
+func (g *verbs) namedFolder(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
 	if path == "" {
 		return nil, cli.Usagef("the path is empty: name a folder")
 	}
@@ -46,7 +46,7 @@ func (g *global) namedFolder(ctx context.Context, path string, fromRoot bool) (*
 	return &adminpb.Target{Folder: ino}, err
 }
 
-func newSnapshotUsage(g *global) *cobra.Command {
+func newSnapshotUsage(g *verbs) *cobra.Command {
 	return &cobra.Command{
 		Use:   "usage",
 		Short: "List the folders whose snapshots and trash take space, the largest first",
@@ -86,7 +86,7 @@ own line if it has a quota, a limit of history, or snapshots of its own.`,
 	}
 }
 
-func newSnapshotLimit(g *global) *cobra.Command {
+func newSnapshotLimit(g *verbs) *cobra.Command {
 	var fromRoot bool
 	cmd := &cobra.Command{
 		Use:   "limit FOLDER {BYTES | none}",
@@ -129,7 +129,7 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 }
 
 // newSnapshotHold makes the verb hold, or its opposite.
-func newSnapshotHold(g *global, release bool) *cobra.Command {
+func newSnapshotHold(g *verbs, release bool) *cobra.Command {
 	var path string
 	var fromRoot bool
 	cmd := &cobra.Command{
@@ -166,7 +166,7 @@ from 'dfs free-space'. WHEN is its name, or a time.`,
 }
 
 // snapshotAt finds a snapshot by its name or a time, among those that have a path. An empty path is the whole file system.
-func (g *global) snapshotAt(ctx context.Context, when, path string, fromRoot bool) (*adminpb.Snapshot, error) {
+func (g *verbs) snapshotAt(ctx context.Context, when, path string, fromRoot bool) (*adminpb.Snapshot, error) {
 	if path == "" {
 		path, fromRoot = "/", true
 	}

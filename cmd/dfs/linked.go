@@ -37,7 +37,7 @@ func noteLinked(w io.Writer, folder string, files linkedFiles, effect string) {
 
 // checkLinked fails if a new snapshot of a folder lacks files, because older hard links cross its border. The leader reads
 // the tree of a folder without such links only once in its term.
-func (g *global) checkLinked(cmd *cobra.Command, folder uint64, path string) error {
+func (g *verbs) checkLinked(cmd *cobra.Command, folder uint64, path string) error {
 	if dfs.Ino(folder) <= dfs.RootIno {
 		return nil
 	}

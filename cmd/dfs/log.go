@@ -40,7 +40,7 @@ type fileVersion struct {
 	stat syscall.Stat_t
 }
 
-func newLog(g *global) *cobra.Command {
+func newLog(g *verbs) *cobra.Command {
 	return &cobra.Command{
 		Use:   "log PATH",
 		Short: "List the versions of a file that snapshots have",
@@ -70,7 +70,7 @@ Any user can run this for a folder that the user may read.`,
 }
 
 // versions reads a path in each snapshot through the mount, so the user's rights hold.
-func (g *global) versions(ctx context.Context, path string, hints io.Writer) ([]fileVersion, error) {
+func (g *verbs) versions(ctx context.Context, path string, hints io.Writer) ([]fileVersion, error) {
 	folder, rest, err := g.deepest(ctx, path)
 	if err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ const unshownWait = 3 * time.Second
 
 // newestUnshown returns the newest snapshot that has a path and is not among those that the mount shows there. It is of a
 // folder that was removed or renamed. Only an admin can be sure.
-func (g *global) newestUnshown(ctx context.Context, path string, shown []*adminpb.Snapshot) (found *adminpb.Snapshot, sure bool) {
+func (g *verbs) newestUnshown(ctx context.Context, path string, shown []*adminpb.Snapshot) (found *adminpb.Snapshot, sure bool) {
 	ctx, cancel := context.WithTimeout(ctx, unshownWait)
 	defer cancel()
 	target, err := g.place(ctx, path, false)
@@ -182,4 +182,13 @@ func versionAt(path, snapshot string) (fileVersion, error) {
 		return v, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
 	return v, nil
+}
+
+// verbs is the receiver of the commands of this package.
+type verbs struct{ *environment }
+
+// historyCommands returns the commands for snapshots and the trash.
+func historyCommands(env *environment) []*cobra.Command {
+	g := &verbs{env}
+	return []*cobra.Command{withHistorySpace(g, newSnapshot(g)), newLog(g), newTrash(g), newPurge(g), newFreeSpace(g)}
 }

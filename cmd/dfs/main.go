@@ -17,6 +17,9 @@ func main() {
 	os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:]))
 }
 
+// global is the receiver of the commands of this package.
+type global struct{ environment }
+
 const long = `dfs shows and changes a dfs cluster.
 
 Commands find the masters by --masters or DFS_MASTERS, or by a path on a mount, or by
@@ -70,15 +73,10 @@ func newCommand() *cobra.Command {
 		newDrill(g),
 		newJobs(g),
 		newPolicy(g),
-		withHistorySpace(g, newSnapshot(g)),
 		newClone(g),
 		newRemove(g),
 		interruptible(newDu(g)),
 		interruptible(newCache(g)),
-		newLog(g),
-		newTrash(g),
-		newPurge(g),
-		newFreeSpace(g),
 		newQuota(g),
 		newMaster(g),
 		newConfig(g),
@@ -92,6 +90,7 @@ func newCommand() *cobra.Command {
 		newVersion(g),
 		newMan(),
 	)
+	root.AddCommand(historyCommands(&g.environment)...)
 	groupByTask(root)
 	return root
 }

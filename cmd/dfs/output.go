@@ -23,7 +23,7 @@ type table struct {
 }
 
 // emit prints value in the format that was asked for; text prints it for people.
-func (g *global) emit(cmd *cobra.Command, value any, t table, text func(io.Writer)) error {
+func (g *environment) emit(cmd *cobra.Command, value any, t table, text func(io.Writer)) error {
 	out := cmd.OutOrStdout()
 	switch g.output {
 	case "json":

@@ -22,7 +22,7 @@ func rootFlag(cmd *cobra.Command, fromRoot *bool) {
 }
 
 // deepest splits a path on a mount into the deepest folder that exists, and the rest.
-func (g *global) deepest(ctx context.Context, path string) (folder, rest string, err error) {
+func (g *environment) deepest(ctx context.Context, path string) (folder, rest string, err error) {
 	folder, err = filepath.Abs(path)
 	if err != nil {
 		return "", "", err
@@ -50,7 +50,7 @@ func (g *global) deepest(ctx context.Context, path string) (folder, rest string,
 }
 
 // place finds the target of a command about old versions.
-func (g *global) place(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
+func (g *environment) place(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
 	if fromRoot {
 		return &adminpb.Target{Path: []byte(path)}, nil
 	}
@@ -66,7 +66,7 @@ func (g *global) place(ctx context.Context, path string, fromRoot bool) (*adminp
 }
 
 // realFolder returns the inode of a folder of today, on a mount or from the root of the file system.
-func (g *global) realFolder(ctx context.Context, path string, fromRoot bool) (uint64, error) {
+func (g *environment) realFolder(ctx context.Context, path string, fromRoot bool) (uint64, error) {
 	if real, err := filepath.EvalSymlinks(path); err == nil && !fromRoot {
 		path = real
 	}

@@ -17,7 +17,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-func newPurge(g *global) *cobra.Command {
+func newPurge(g *verbs) *cobra.Command {
 	var fromRoot, yes, dryRun, recursive bool
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
@@ -72,7 +72,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 }
 
 // fileOrObject returns the target of a path, or of s3://BUCKET/KEY.
-func (g *global) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*adminpb.Target, error) {
+func (g *verbs) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*adminpb.Target, error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if !strings.EqualFold(scheme, "s3") || scheme == text {
 		target, err := g.place(cmd.Context(), text, fromRoot)
@@ -93,7 +93,7 @@ func (g *global) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*
 	return &adminpb.Target{Path: []byte(path.Join(string(all[i].Path), object.Path(key)))}, nil
 }
 
-func newFreeSpace(g *global) *cobra.Command {
+func newFreeSpace(g *verbs) *cobra.Command {
 	var keep time.Duration
 	var path string
 	var yes, dryRun, fromRoot bool

@@ -33,7 +33,7 @@ type differenceView struct {
 }
 
 // differences lists what has changed below a target, by path.
-func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, plan *adminpb.DiffReply, err error) {
+func (g *verbs) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, plan *adminpb.DiffReply, err error) {
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		list, plan = []differenceView{}, &adminpb.DiffReply{}
 		stream, err := c.Diff(ctx, req)
@@ -65,7 +65,7 @@ func unlessEOF(err error) error {
 
 // past finds the target of a path, and snapshots by names or times: one for the beginning of a day, and one for its end. An
 // empty text gets nil.
-func (g *global) past(ctx context.Context, path string, fromRoot bool, since, until string) (*adminpb.Target, []*adminpb.Snapshot, error) {
+func (g *verbs) past(ctx context.Context, path string, fromRoot bool, since, until string) (*adminpb.Target, []*adminpb.Snapshot, error) {
 	target, err := g.place(ctx, path, fromRoot)
 	if err != nil {
 		return nil, nil, err
@@ -85,7 +85,7 @@ func (g *global) past(ctx context.Context, path string, fromRoot bool, since, un
 
 // refuseLeftOut fails for the name of a scheduled snapshot that leaves a path out. As a time, that name would lead to an
 // older snapshot. list has the snapshots that have the path.
-func (g *global) refuseLeftOut(ctx context.Context, path string, fromRoot bool, when string, list []*adminpb.Snapshot) error {
+func (g *verbs) refuseLeftOut(ctx context.Context, path string, fromRoot bool, when string, list []*adminpb.Snapshot) error {
 	named := func(s *adminpb.Snapshot) bool { return s.Name == strings.TrimSpace(when) }
 	if !strings.HasPrefix(strings.TrimSpace(when), "@") || slices.ContainsFunc(list, named) {
 		return nil
@@ -109,7 +109,7 @@ func (g *global) refuseLeftOut(ctx context.Context, path string, fromRoot bool, 
 	return err
 }
 
-func newSnapshotDiff(g *global) *cobra.Command {
+func newSnapshotDiff(g *verbs) *cobra.Command {
 	var since, until string
 	var fromRoot bool
 	cmd := &cobra.Command{
@@ -146,7 +146,7 @@ func newSnapshotDiff(g *global) *cobra.Command {
 	return cmd
 }
 
-func newSnapshotRestore(g *global) *cobra.Command {
+func newSnapshotRestore(g *verbs) *cobra.Command {
 	var at string
 	var fromRoot, yes, dryRun, force, newReaders bool
 	cmd := &cobra.Command{
@@ -200,7 +200,7 @@ const undoPrefix = "before-restore-"
 
 // keepPresent creates the snapshot that undoes a restore. After a snapshot of a folder it keeps only the area of the target. With
 // force, a mount that cannot flush does not stop it: full servers are a reason to restore.
-func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses, force bool) error {
+func (g *verbs) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses, force bool) error {
 	var area uint64
 	if from.Area != 0 {
 		reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Target: target, Own: true})
@@ -241,7 +241,7 @@ func refuseReaders(path, who string) error {
 }
 
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
-func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders bool) (needed, loses bool, err error) {
+func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders bool) (needed, loses bool, err error) {
 	list, plan, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
@@ -276,7 +276,7 @@ func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Ta
 // restoreReport is the time between two lines of progress.
 const restoreReport = 10 * time.Second
 
-func (g *global) restore(cmd *cobra.Command, path string, req *adminpb.RestoreRequest) error {
+func (g *verbs) restore(cmd *cobra.Command, path string, req *adminpb.RestoreRequest) error {
 	last, reported := &adminpb.RestoreReply{}, time.Now()
 	err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 		stream, err := c.Restore(ctx, req)

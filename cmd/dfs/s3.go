@@ -37,7 +37,7 @@ dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 }
 
 // objects calls the leader's service for S3.
-func (g *global) objects(ctx context.Context, path string, fn func(context.Context, metapb.ObjectsClient) error) error {
+func (g *environment) objects(ctx context.Context, path string, fn func(context.Context, metapb.ObjectsClient) error) error {
 	err := g.leader(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, metapb.NewObjectsClient(conn)) })
 	if status.Code(err) == codes.Unimplemented {
 		return errors.New("the masters are of a version without S3: update them")
@@ -45,7 +45,7 @@ func (g *global) objects(ctx context.Context, path string, fn func(context.Conte
 	return err
 }
 
-func (g *global) buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
+func (g *environment) buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
 	err = g.objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) (err error) {
 		all, err = objects.Buckets(ctx, c)
 		return err

@@ -18,7 +18,7 @@ func TestCertificateEndsWithItsAuthority(t *testing.T) {
 
 func TestDoctorAsksOnlyWhatItMay(t *testing.T) {
 	as := func(role auth.Role) *global {
-		return &global{used: auth.NewRing(&auth.Keys{Identity: auth.Identity{Role: role}})}
+		return &global{environment{used: auth.NewRing(&auth.Keys{Identity: auth.Identity{Role: role}})}}
 	}
 	status, list := adminpb.Admin_Status_FullMethodName, authpb.Auth_List_FullMethodName
 	if !as(auth.Mount).lacksRole(status) || !as(auth.Chunk).lacksRole(list) || as(auth.Chunk).lacksRole(status) || as(auth.Admin).lacksRole(list) || new(global).lacksRole(list) {

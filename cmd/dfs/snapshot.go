@@ -43,7 +43,7 @@ type snapshotView struct {
 	Unflushed bool `json:"unflushed,omitempty"` // it may lack the last changes of a mount
 }
 
-func newSnapshot(g *global) *cobra.Command {
+func newSnapshot(g *verbs) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "snapshot",
 		Aliases: []string{"snapshots"},
@@ -62,7 +62,7 @@ func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07
 
 // createSnapshot waits until the mounts have flushed, which the leader bounds. Folder 0 is the whole file system.
 // knownAs is a path of the folder, or empty.
-func (g *global) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64, knownAs string) (s *adminpb.Snapshot, err error) {
+func (g *verbs) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64, knownAs string) (s *adminpb.Snapshot, err error) {
 	req.By, req.Nonce = userText(uint32(os.Getuid())), rand.Uint64()|1
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		if folder != 0 {
@@ -92,7 +92,7 @@ func userText(uid uint32) string {
 	return id
 }
 
-func newSnapshotCreate(g *global) *cobra.Command {
+func newSnapshotCreate(g *verbs) *cobra.Command {
 	var where folderFlags
 	cmd := &cobra.Command{
 		Use:   "create NAME",
@@ -127,19 +127,19 @@ From then on, mv into or out of the folder copies the data.`,
 }
 
 // snapshots lists the snapshots of the whole file system, the oldest first.
-func (g *global) snapshots(ctx context.Context, sizes bool) ([]*adminpb.Snapshot, error) {
+func (g *verbs) snapshots(ctx context.Context, sizes bool) ([]*adminpb.Snapshot, error) {
 	reply, err := g.askSnapshots(ctx, &adminpb.SnapshotsRequest{Sizes: sizes})
 	return reply.Snapshots, err
 }
 
 // snapshotsFor lists the snapshots that may have a target, the oldest first.
-func (g *global) snapshotsFor(ctx context.Context, target *adminpb.Target) ([]*adminpb.Snapshot, error) {
+func (g *verbs) snapshotsFor(ctx context.Context, target *adminpb.Target) ([]*adminpb.Snapshot, error) {
 	reply, err := g.askSnapshots(ctx, &adminpb.SnapshotsRequest{Target: target})
 	return reply.Snapshots, err
 }
 
 // askSnapshots joins all pages of a reply.
-func (g *global) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (all *adminpb.SnapshotsReply, err error) {
+func (g *verbs) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (all *adminpb.SnapshotsReply, err error) {
 	call := g.admin
 	if req.Sizes {
 		call = g.adminStream
@@ -158,7 +158,7 @@ func (g *global) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest
 }
 
 // snapshotsByMount is snapshots for a user that may read a folder.
-func (g *global) snapshotsByMount(ctx context.Context, folder string) (list []*adminpb.Snapshot, err error) {
+func (g *verbs) snapshotsByMount(ctx context.Context, folder string) (list []*adminpb.Snapshot, err error) {
 	for req := (&adminpb.SnapshotsRequest{}); ; req.After = list[len(list)-1].Number {
 		reply := &adminpb.SnapshotsReply{}
 		err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Snapshots{Snapshots: req}}, reply)
@@ -196,7 +196,7 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 	return nil, fmt.Errorf("no snapshot is as old as %s: the oldest is %s of %s", timeText(t), list[0].Name, timeText(timeOf(list[0])))
 }
 
-func newSnapshotList(g *global) *cobra.Command {
+func newSnapshotList(g *verbs) *cobra.Command {
 	var sizes, folders bool
 	var where folderFlags
 	cmd := &cobra.Command{
@@ -255,7 +255,7 @@ also those of a folder that is gone.`,
 	return cmd
 }
 
-func newSnapshotRemove(g *global) *cobra.Command {
+func newSnapshotRemove(g *verbs) *cobra.Command {
 	var yes bool
 	var where folderFlags
 	cmd := &cobra.Command{
@@ -296,7 +296,7 @@ func newSnapshotRemove(g *global) *cobra.Command {
 }
 
 // ownSnapshots lists the snapshots of exactly one folder, or of the whole file system. none is the error for a name that they lack.
-func (g *global) ownSnapshots(cmd *cobra.Command, where *folderFlags) (list []*adminpb.Snapshot, none func(name string) error, err error) {
+func (g *verbs) ownSnapshots(cmd *cobra.Command, where *folderFlags) (list []*adminpb.Snapshot, none func(name string) error, err error) {
 	target, err := where.target(g, cmd)
 	if err != nil {
 		return nil, nil, err
@@ -323,7 +323,7 @@ type scheduleView struct {
 	Exact      []byte `json:"path_bytes,omitempty"` // when it is not UTF-8
 }
 
-func newSnapshotSchedule(g *global) *cobra.Command {
+func newSnapshotSchedule(g *verbs) *cobra.Command {
 	keep := map[string]*string{"keep-all": new(string), "keep-hourly": new(string), "keep-daily": new(string)}
 	var where folderFlags
 	var folders bool
@@ -388,7 +388,7 @@ folders above then leave it out, until "inherit". The folder becomes a subvolume
 
 // checkSchedule refuses invalid values, and times to keep for which there cannot be enough snapshots. A new interval alone
 // gets a warning.
-func (g *global) checkSchedule(cmd *cobra.Command, set map[string]string) error {
+func (g *verbs) checkSchedule(cmd *cobra.Command, set map[string]string) error {
 	spans := map[string]time.Duration{}
 	for name, value := range set {
 		n, err := dfs.FindSetting(name).Parse(value)
@@ -432,7 +432,7 @@ func checkSpans(cmd *cobra.Command, set map[string]string, spans map[string]time
 }
 
 // setAll changes settings.
-func (g *global) setAll(ctx context.Context, set map[string]string) error {
+func (g *verbs) setAll(ctx context.Context, set map[string]string) error {
 	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		for name, value := range set {
 			if _, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value}); err != nil {
@@ -443,7 +443,7 @@ func (g *global) setAll(ctx context.Context, set map[string]string) error {
 	})
 }
 
-func (g *global) showSchedule(cmd *cobra.Command) error {
+func (g *verbs) showSchedule(cmd *cobra.Command) error {
 	config, err := g.fetchConfig(cmd.Context(), "")
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func noteSymlink(w io.Writer, path string, fromRoot bool) (links []string) {
 }
 
 // refuseNewSymlink fails if a symlink would lead a restore away from what the snapshot has at that path.
-func (g *global) refuseNewSymlink(cmd *cobra.Command, path string, fromRoot bool, from *adminpb.Snapshot) error {
+func (g *verbs) refuseNewSymlink(cmd *cobra.Command, path string, fromRoot bool, from *adminpb.Snapshot) error {
 	for _, link := range noteSymlink(cmd.ErrOrStderr(), path, fromRoot) {
 		target, err := g.place(cmd.Context(), link, false)
 		if err != nil {

@@ -40,7 +40,7 @@ type trashedView struct {
 	UID     uint32    `json:"uid"` // of the user that removed it
 }
 
-func newTrash(g *global) *cobra.Command {
+func newTrash(g *verbs) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "trash",
 		Short: "Keep removed files for a while, and get them back",
@@ -50,7 +50,7 @@ as in the folder itself.`,
 	}, newTrashSet(g), newTrashList(g), newTrashRestore(g), newTrashEmpty(g))
 }
 
-func newTrashSet(g *global) *cobra.Command {
+func newTrashSet(g *verbs) *cobra.Command {
 	var all, fromRoot bool
 	cmd := &cobra.Command{
 		Use:   "set FOLDER TIME|off|inherit",
@@ -107,7 +107,7 @@ func eachFolder(ctx context.Context, top string, fn func(folder string) error) e
 }
 
 // existingFolder returns a folder on a mount without symlinks.
-func (g *global) existingFolder(ctx context.Context, args []string) (string, error) {
+func (g *verbs) existingFolder(ctx context.Context, args []string) (string, error) {
 	path := append(args, ".")[0]
 	folder, rest, err := g.deepest(ctx, filepath.Join(path, "x"))
 	if errors.Is(err, errNotMounted) { // the error must name the user's path
@@ -122,7 +122,7 @@ func (g *global) existingFolder(ctx context.Context, args []string) (string, err
 
 // eachTrashed calls fn for the entries of a folder's trash, or of a removed folder, and returns the rule that counts there.
 // An entry that the user may not see has no name.
-func (g *global) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
+func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
 		if err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
@@ -140,7 +140,7 @@ func (g *global) eachTrashed(ctx context.Context, folder string, fn func(*adminp
 }
 
 // listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
-func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (*adminpb.TrashRule, error) {
+func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (*adminpb.TrashRule, error) {
 	return g.eachTrashed(ctx, folder, func(e *adminpb.Trashed) error {
 		if len(e.Name) == 0 {
 			return nil
@@ -157,7 +157,7 @@ func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown stri
 }
 
 // fetchTrash lists the trash of a folder. With deep it has the whole tree.
-func (g *global) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
+func (g *verbs) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
 	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
 	err := eachFolder(ctx, top, func(folder string) error {
 		rule, err := g.listTrash(ctx, v, folder, trashIn(folder), deep)
@@ -173,7 +173,7 @@ func (g *global) fetchTrash(ctx context.Context, top string, deep bool) (*trashV
 	return v, err
 }
 
-func newTrashList(g *global) *cobra.Command {
+func newTrashList(g *verbs) *cobra.Command {
 	var deep bool
 	cmd := &cobra.Command{
 		Use:   "list [FOLDER]",
@@ -210,7 +210,7 @@ func newTrashList(g *global) *cobra.Command {
 	return cmd
 }
 
-func newTrashEmpty(g *global) *cobra.Command {
+func newTrashEmpty(g *verbs) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "empty [FOLDER]",

@@ -235,7 +235,7 @@ func (o *treeOrder) byMount(reply *adminpb.TreeJobReply) error {
 	if o.req.Kind == adminpb.TreeJobRequest_REMOVE {
 		second = o.folder
 	}
-	value, err := onMount(o.cmd.Context(), o.g, o.folder, func() ([]byte, error) {
+	value, err := onMount(o.cmd.Context(), &o.g.environment, o.folder, func() ([]byte, error) {
 		buf := make([]byte, dfs.XattrMax)
 		for forgotten := 0; ; {
 			n, err := 0, unix.Lsetxattr(o.folder, name, question, 0)

@@ -32,7 +32,7 @@ const (
 	namesShown  = 20
 )
 
-func newTrashRestore(g *global) *cobra.Command {
+func newTrashRestore(g *verbs) *cobra.Command {
 	var since string
 	var yes, dryRun, newReaders bool
 	u := &untrashing{g: g}
@@ -92,7 +92,7 @@ rest, names that part, and fails.`,
 
 // untrashing restores from the trash, through a mount.
 type untrashing struct {
-	g       *global
+	g       *verbs
 	all     bool
 	steps   []step
 	names   []string              // that come back
@@ -269,7 +269,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 	if ino, err := flushed(folder); err != nil || ino.IsHidden() {
 		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
 	}
-	if _, err := onMount(ctx, u.g, folder, func() (bool, error) { return true, nil }); err != nil {
+	if _, err := onMount(ctx, u.g.environment, folder, func() (bool, error) { return true, nil }); err != nil {
 		return err
 	}
 	since, err := u.since(ctx, folder, sinceText)

@@ -22,7 +22,7 @@ type usedMount struct {
 }
 
 // use notes that the command has an inode number from a mount.
-func (g *global) use(m mountinfo.Mount) {
+func (g *environment) use(m mountinfo.Mount) {
 	if g.mount == nil || g.mount.Device != m.Device {
 		g.mount = &usedMount{Mount: m}
 	}
@@ -30,7 +30,7 @@ func (g *global) use(m mountinfo.Mount) {
 
 // defaultMasters returns the masters of a mount: of the one that the command has used, else of path, else of the working
 // folder. The result is empty if there is no such mount.
-func (g *global) defaultMasters(path string) string {
+func (g *environment) defaultMasters(path string) string {
 	if g.mount != nil {
 		return g.mount.Source
 	}
@@ -48,7 +48,7 @@ func (g *global) defaultMasters(path string) string {
 }
 
 // checkMount refuses masters of another cluster than the mount that the command has used.
-func (g *global) checkMount(ctx context.Context, addrs []string) error {
+func (g *environment) checkMount(ctx context.Context, addrs []string) error {
 	m := g.mount
 	if m == nil || m.checked {
 		return nil

@@ -104,7 +104,7 @@ func (g *global) fetchWhere(ctx context.Context, path string, fromRoot bool, off
 }
 
 // askWhere asks through the mount that the path is on. If that does not work, it asks the masters itself.
-func (g *global) askWhere(ctx context.Context, path string, fromRoot bool, off uint64, limit uint32) (*adminpb.WhereReply, error) {
+func (g *environment) askWhere(ctx context.Context, path string, fromRoot bool, off uint64, limit uint32) (*adminpb.WhereReply, error) {
 	byMount := errNotByMount
 	if !fromRoot {
 		var reply *adminpb.WhereReply
@@ -134,7 +134,7 @@ func (g *global) askWhere(ctx context.Context, path string, fromRoot bool, off u
 }
 
 // whereByMount asks for some extents at a time, as many as a mount can return.
-func (g *global) whereByMount(ctx context.Context, path string, off uint64, limit uint32) (*adminpb.WhereReply, error) {
+func (g *environment) whereByMount(ctx context.Context, path string, off uint64, limit uint32) (*adminpb.WhereReply, error) {
 	var all *adminpb.WhereReply
 	for limit = cmp.Or(limit, whereMax); ; {
 		reply := &adminpb.WhereReply{}
