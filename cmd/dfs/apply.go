@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/meta"
@@ -54,11 +55,11 @@ Exit codes: 0 the cluster can hold it, 5 it cannot.`,
 				return err
 			}
 			v := policyTest(&status, l)
-			t := table{
-				columns: []string{"POLICY", "HOLDS", "SURVIVES", "WRITES AT", "RAW BYTES PER BYTE"},
-				rows:    [][]string{{v.Policy, fmt.Sprint(v.Holds), placement.Tolerance{Servers: v.Servers, Hosts: v.Hosts, Zones: v.Zones}.String(), count(v.WritesAt, "server") + " up", v.Overhead}},
+			t := command.Table{
+				Columns: []string{"POLICY", "HOLDS", "SURVIVES", "WRITES AT", "RAW BYTES PER BYTE"},
+				Rows:    [][]string{{v.Policy, fmt.Sprint(v.Holds), placement.Tolerance{Servers: v.Servers, Hosts: v.Hosts, Zones: v.Zones}.String(), command.Count(v.WritesAt, "server") + " up", v.Overhead}},
 			}
-			if err := g.emit(cmd, v, t, nil); err != nil || v.Holds {
+			if err := g.Emit(cmd, v, t, nil); err != nil || v.Holds {
 				return err
 			}
 			return cli.Refusedf("%s", v.Reason)
@@ -140,13 +141,13 @@ could not be converted, or a subfolder still has an older policy that it only in
 				return g.applyDry(cmd, args[0], fromRoot, where)
 			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "plan: convert the files in %s to the policies of their folders\n", args[0])
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			return g.policyApply(cmd, args[0], fromRoot, where, wait)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it is done")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the files to convert")
@@ -155,9 +156,9 @@ could not be converted, or a subfolder still has an older policy that it only in
 
 // emitApply prints the result.
 func (g *global) emitApply(cmd *cobra.Command, v *applyView) error {
-	return g.emit(cmd, v, table{
-		columns: []string{"PATH", "JOB", "STATE", "FILES", "CHANGED", "MOVED", "LEFT", "SKIPPED"},
-		rows:    [][]string{{v.Path, v.Job, v.State, fmt.Sprint(v.Files), fmt.Sprint(v.Changed), text.Bytes(v.Bytes), text.Bytes(v.Left), fmt.Sprint(v.Skipped)}},
+	return g.Emit(cmd, v, command.Table{
+		Columns: []string{"PATH", "JOB", "STATE", "FILES", "CHANGED", "MOVED", "LEFT", "SKIPPED"},
+		Rows:    [][]string{{v.Path, v.Job, v.State, fmt.Sprint(v.Files), fmt.Sprint(v.Changed), text.Bytes(v.Bytes), text.Bytes(v.Left), fmt.Sprint(v.Skipped)}},
 	}, nil)
 }
 
@@ -172,7 +173,7 @@ func (g *global) policyApply(cmd *cobra.Command, path string, fromRoot bool, whe
 		req.Layout = uint32(l)
 	}
 	var reply *adminpb.StartJobReply
-	err := g.admin(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	err := g.Admin(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		reply, err = c.StartJob(ctx, req)
 		return err
 	})
@@ -240,11 +241,11 @@ func retriable(err error) bool { return cli.Code(err) == cli.ExitTimeout }
 
 // applyDry counts the files that a job would change.
 func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where *whereView) error {
-	addrs, err := g.addresses(cmd.Context(), path)
+	addrs, err := g.Addresses(cmd.Context(), path)
 	if err != nil {
 		return err
 	}
-	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs})
+	fs, err := g.Dial(cmd.Context(), client.Config{Masters: addrs})
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/wait"
 	"dfs/proto/authpb"
@@ -36,7 +37,7 @@ func (g *global) prepareArea(cmd *cobra.Command, path string) (uint64, error) {
 		}
 		if time.Since(reported) > areaReport {
 			reported = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "preparing %s: %s so far; programs can use it meanwhile\n", cli.Printable(path), count(int(r.Numbered), "file"))
+			fmt.Fprintf(cmd.ErrOrStderr(), "preparing %s: %s so far; programs can use it meanwhile\n", cli.Printable(path), command.Count(int(r.Numbered), "file"))
 		}
 		if !wait.For(ctx, areaPoll) {
 			return 0, errors.New("interrupted; the cluster goes on preparing the folder, and the same command continues")
@@ -51,8 +52,8 @@ const (
 
 // folder returns the inode of a folder on a mount of this machine, or from the root of the file system.
 func (g *global) folder(ctx context.Context, path string) (uint64, error) {
-	_, err := mountOf(path)
-	r, err := g.askWhere(ctx, path, err != nil, 0, 1)
+	_, err := command.MountOf(path)
+	r, err := g.AskWhere(ctx, path, err != nil, 0, 1)
 	switch {
 	case err != nil:
 		return 0, err
@@ -68,14 +69,14 @@ func (g *global) makeFolder(ctx context.Context, path string) error {
 	if _, err := g.folder(ctx, path); !errors.Is(err, dfs.ENOENT) && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if _, err := mountOf(path); err == nil {
+	if _, err := command.MountOf(path); err == nil {
 		return os.MkdirAll(path, mode)
 	}
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return err
 	}
-	c, err := client.Dial(ctx, client.Config{Masters: addrs, Keys: g.used, OpTimeout: g.timeout})
+	c, err := client.Dial(ctx, client.Config{Masters: addrs, Keys: g.Used, OpTimeout: g.Timeout})
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/proto/authpb"
@@ -33,7 +34,7 @@ of a master, root needs no token.`,
 
 // security calls the service for certificates.
 func (g *global) security(ctx context.Context, fn func(context.Context, authpb.AuthClient) error) error {
-	err := g.leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, authpb.NewAuthClient(conn)) })
+	err := g.Leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, authpb.NewAuthClient(conn)) })
 	if status.Code(err) == codes.Unimplemented {
 		return cli.Refusedf("the leading master runs an older version of dfs, which knows no certificates or lacks this command: install this version on all masters first")
 	}
@@ -132,11 +133,11 @@ certificate authority (CA), and so all rights.
 				return cli.Refusedf("the leading master runs an older version of dfs, which knows no --lifetime: install this version on all masters first")
 			}
 			v := tokenView{Schema: "dfs.auth.token/v1", Token: r.Token + "@" + strings.Join(r.Masters, ","), Masters: r.Masters, Ends: r.Ends}
-			return g.emit(cmd, v, table{columns: []string{"TOKEN"}, rows: [][]string{{v.Token}}}, func(out io.Writer) {
+			return g.Emit(cmd, v, command.Table{Columns: []string{"TOKEN"}, Rows: [][]string{{v.Token}}}, func(out io.Writer) {
 				fmt.Fprintln(out, v.Token)
 				programs := "any number of programs"
 				if uses > 0 {
-					programs = count(int(uses), "program")
+					programs = command.Count(int(uses), "program")
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s, for %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04 MST"), programs)
 			})
@@ -283,7 +284,7 @@ func newAuthList(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"NAME", "ROLE", "RIGHTS", "MACHINE", "SINCE", "STATE", "ID"}, narrow: 6}
+			t := command.Table{Columns: []string{"NAME", "ROLE", "RIGHTS", "MACHINE", "SINCE", "STATE", "ID"}, Narrow: 6}
 			day := func(at int64) string { return time.Unix(at, 0).Format("2006-01-02 15:04Z07:00") }
 			for _, c := range v.Certificates {
 				state := "valid"
@@ -297,12 +298,12 @@ func newAuthList(g *global) *cobra.Command {
 				if c.Readmitted {
 					state += ", readmitted"
 				}
-				t.rows = append(t.rows, []string{c.Name, c.Role, c.Rights, c.Host, day(c.Made), state, c.ID})
+				t.Rows = append(t.Rows, []string{c.Name, c.Role, c.Rights, c.Host, day(c.Made), state, c.ID})
 			}
 			for _, x := range v.Tokens {
-				t.rows = append(t.rows, []string{fmt.Sprintf("token %d", x.Number), x.Roles, x.Rights, x.Name, "-", "until " + day(x.Ends), "-"})
+				t.Rows = append(t.Rows, []string{fmt.Sprintf("token %d", x.Number), x.Roles, x.Rights, x.Name, "-", "until " + day(x.Ends), "-"})
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 }
@@ -318,11 +319,11 @@ func newAuthStatus(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"SESSION", "MACHINE", "MOUNTPOINT"}}
+			t := command.Table{Columns: []string{"SESSION", "MACHINE", "MOUNTPOINT"}}
 			for _, s := range v.Clear {
-				t.rows = append(t.rows, []string{fmt.Sprint(s.Session), s.Host, s.Mountpoint})
+				t.Rows = append(t.Rows, []string{fmt.Sprint(s.Session), s.Host, s.Mountpoint})
 			}
-			return g.emit(cmd, v, t, func(out io.Writer) {
+			return g.Emit(cmd, v, t, func(out io.Writer) {
 				switch v.Security {
 				case dfs.SecurityRequired:
 					fmt.Fprintln(out, "security   required: every connection needs a certificate")
@@ -340,8 +341,8 @@ func newAuthStatus(g *global) *cobra.Command {
 					fmt.Fprintf(out, "no certificate yet: %s\n", strings.Join(v.Daemons, ", "))
 				}
 				if len(v.Clear) > 0 && len(v.Authorities) > 0 {
-					fmt.Fprintf(out, "%s without a certificate:\n", count(len(v.Clear), "session"))
-					t.print(out, false)
+					fmt.Fprintf(out, "%s without a certificate:\n", command.Count(len(v.Clear), "session"))
+					t.Print(out, false)
 				}
 			})
 		},
@@ -432,7 +433,7 @@ func newAuthRequire(g *global) *cobra.Command {
 					names = append(names, cli.Printable(s.Host+":"+s.Mountpoint))
 				}
 				return &cli.ExitCode{Code: cli.ExitRefused, Err: fmt.Errorf("%s without a certificate would end: %s. Mount them again with this version of dfs, or repeat with --force",
-					count(len(clear), "session"), strings.Join(slices.Compact(names), ", "))}
+					command.Count(len(clear), "session"), strings.Join(slices.Compact(names), ", "))}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "every connection needs a certificate from now on")
 			return nil
@@ -506,12 +507,12 @@ func newAuthRevoke(g *global) *cobra.Command {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s is revoked\n", cli.Printable(name))
 			}
 			if r.Sessions > 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s ended\n", count(int(r.Sessions), "session"))
+				fmt.Fprintf(cmd.OutOrStdout(), "%s ended\n", command.Count(int(r.Sessions), "session"))
 			}
 			if nodes && r.Admissions == nil {
 				return errors.New("the nodes keep their volumes, because the leading master runs an older version of dfs: revoke each by its name")
 			} else if nodes {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s to volumes ended. Each node needs a new key: %s\n", count(int(*r.Admissions), "admission"), newNodeKey)
+				fmt.Fprintf(cmd.OutOrStdout(), "%s to volumes ended. Each node needs a new key: %s\n", command.Count(int(*r.Admissions), "admission"), newNodeKey)
 			}
 			return nil
 		},
@@ -554,12 +555,12 @@ func newAuthLog(g *global) *cobra.Command {
 				return err
 			}
 			v := logView{Schema: "dfs.auth.log/v1", Events: []eventView{}}
-			t := table{columns: []string{"TIME", "BY", "WHAT"}}
+			t := command.Table{Columns: []string{"TIME", "BY", "WHAT"}}
 			for _, e := range slices.Backward(r.GetEvents()) {
 				v.Events = append(v.Events, eventView{At: e.At, Who: string(e.Who), What: string(e.What)})
-				t.rows = append(t.rows, []string{timeText(time.Unix(e.At, 0)), string(e.Who), string(e.What)})
+				t.Rows = append(t.Rows, []string{command.TimeText(time.Unix(e.At, 0)), string(e.Who), string(e.What)})
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 	cmd.Flags().StringVar(&since, "since", "24h", "how far back")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 )
 
@@ -62,7 +63,7 @@ comparison with other systems.`,
 				if err := cmd.Context().Err(); err != nil {
 					return err
 				}
-				if isTerminal(os.Stderr) {
+				if command.IsTerminal(os.Stderr) {
 					fmt.Fprintf(cli.Raw(cmd.ErrOrStderr()), "\r\x1b[K%s ...", w.name)
 				}
 				point, err := b.run(cmd.Context(), w)
@@ -71,23 +72,23 @@ comparison with other systems.`,
 				}
 				view.Results = append(view.Results, point)
 			}
-			if isTerminal(os.Stderr) {
+			if command.IsTerminal(os.Stderr) {
 				fmt.Fprint(cli.Raw(cmd.ErrOrStderr()), "\r\x1b[K")
 			}
-			return g.emit(cmd, view, view.table(), nil)
+			return g.Emit(cmd, view, view.table(), nil)
 		},
 	}
 	cmd.Flags().Float64Var(&seconds, "seconds", 2, "how long each workload runs")
 	return cmd
 }
 
-func (v benchView) table() table {
-	t := table{columns: []string{"WORKLOAD", "RATE", "MEDIAN", "P99"}}
+func (v benchView) table() command.Table {
+	t := command.Table{Columns: []string{"WORKLOAD", "RATE", "MEDIAN", "P99"}}
 	for _, r := range v.Results {
 		short := func(s float64) string {
 			return time.Duration(s * float64(time.Second)).Round(time.Microsecond).String()
 		}
-		t.rows = append(t.rows, []string{r.Name, fmt.Sprintf("%.0f %s", r.Rate, r.Unit), short(r.Median), short(r.P99)})
+		t.Rows = append(t.Rows, []string{r.Name, fmt.Sprintf("%.0f %s", r.Rate, r.Unit), short(r.Median), short(r.P99)})
 	}
 	return t
 }

@@ -86,7 +86,7 @@ func (b bundle) addCluster(ctx context.Context, g *global) {
 	}
 	disks, err := g.fetchDisks(ctx)
 	b.addJSON("disks.json", disks, err)
-	config, err := g.fetchConfig(ctx, "")
+	config, err := g.FetchConfig(ctx, "")
 	b.addJSON("config.json", config, err)
 	jobs, err := g.fetchJobs(ctx, "")
 	views := []jobView{}

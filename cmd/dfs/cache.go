@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs/client/diskcache"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/internal/wait"
@@ -92,8 +93,8 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 
 // cacheOf returns the state of the cache of a path's mount.
 func (g *global) cacheOf(ctx context.Context, path string) (diskcache.Answer, error) {
-	answer, err := onMount(ctx, &g.environment, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
-	if errors.Is(err, errNotMounted) {
+	answer, err := command.OnMount(ctx, &g.Env, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
+	if errors.Is(err, command.ErrNotMounted) {
 		err = fmt.Errorf("%s is on no mount of dfs: name a path on the mount that has the cache", path)
 	}
 	return answer, err
@@ -108,9 +109,9 @@ func (g *global) showCache(cmd *cobra.Command, path string, drop bool) error {
 		return err
 	}
 	st := answer.Stats
-	err = g.emit(cmd, cacheView{"dfs.cache/v1", *st}, table{
-		columns: []string{"FOLDER", "USED", "LIMIT", "PINNED", "HIT", "MISSED", "ERRORS"},
-		rows: [][]string{{
+	err = g.Emit(cmd, cacheView{"dfs.cache/v1", *st}, command.Table{
+		Columns: []string{"FOLDER", "USED", "LIMIT", "PINNED", "HIT", "MISSED", "ERRORS"},
+		Rows: [][]string{{
 			st.Dir, text.Bytes(uint64(st.Used)), text.Bytes(uint64(st.Limit)), text.Bytes(uint64(st.Pinned)), text.Bytes(st.Hit), text.Bytes(st.Missed), fmt.Sprint(st.Errors),
 		}},
 	}, nil)
@@ -160,11 +161,11 @@ Exit code 1: the cache lacks something, such as files that the user may not read
 				return err
 			}
 			v := warmView{"dfs.cache-warm/v1", w.files.Load(), w.bytes.Load(), w.closed.Load()}
-			err := g.emit(cmd, v, table{}, func(out io.Writer) {
-				fmt.Fprintf(out, "the cache has %s, whose sizes add up to %s\n", count(int(v.Files), "file"), text.Bytes(uint64(v.Bytes)))
+			err := g.Emit(cmd, v, command.Table{}, func(out io.Writer) {
+				fmt.Fprintf(out, "the cache has %s, whose sizes add up to %s\n", command.Count(int(v.Files), "file"), text.Bytes(uint64(v.Bytes)))
 			})
 			if err == nil && v.Closed > 0 {
-				err = fmt.Errorf("it lacks %s that you may not read", count(int(v.Closed), "name"))
+				err = fmt.Errorf("it lacks %s that you may not read", command.Count(int(v.Closed), "name"))
 			}
 			return err
 		},
@@ -240,14 +241,14 @@ func (w *warmUp) file(ctx context.Context, path string, size int64) error {
 // show prints the progress each second on a terminal, and every ten seconds elsewhere.
 func (w *warmUp) show(ctx context.Context, out io.Writer) {
 	every, format := 10*time.Second, "%s\n"
-	if isTerminal(os.Stderr) {
+	if command.IsTerminal(os.Stderr) {
 		out, every, format = cli.Raw(out), time.Second, "%s\x1b[K\r"
 		defer fmt.Fprintf(out, format, "")
 	}
 	for wait.For(ctx, every) {
 		done, total := w.bytes.Load(), w.total.Load()
 		rate := float64(done) / time.Since(w.order.Since).Seconds()
-		line := fmt.Sprintf("%s, %s, %s/s", count(int(w.files.Load()), "file"), text.Bytes(uint64(done)), text.Bytes(uint64(rate)))
+		line := fmt.Sprintf("%s, %s, %s/s", command.Count(int(w.files.Load()), "file"), text.Bytes(uint64(done)), text.Bytes(uint64(rate)))
 		if total > done && done > 0 {
 			line += fmt.Sprintf(": %.0f %%, about %v left", 100*float64(done)/float64(total), time.Duration(min(float64(total-done)/rate, 1e9)+1)*time.Second)
 		}

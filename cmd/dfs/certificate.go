@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs/auth"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/disk"
 	"dfs/proto/authpb"
@@ -53,8 +54,8 @@ daemons, and an admin also /debug/pprof.`,
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"FILE"}, rows: [][]string{{v.Authority}, {v.Certificate}, {v.Key}}}
-			return g.emit(cmd, v, t, func(out io.Writer) {
+			t := command.Table{Columns: []string{"FILE"}, Rows: [][]string{{v.Authority}, {v.Certificate}, {v.Key}}}
+			return g.Emit(cmd, v, t, func(out io.Writer) {
 				fmt.Fprintf(out, "tls_config:\n  ca_file: %s\n  cert_file: %s\n  key_file: %s\n  server_name: %s\n", v.Authority, v.Certificate, v.Key, v.ServerName)
 			})
 		},
@@ -66,13 +67,13 @@ daemons, and an admin also /debug/pprof.`,
 
 // newKeys gets a certificate by a token that admits one program.
 func (g *global) newKeys(ctx context.Context, role auth.Role, name string) (*auth.Keys, error) {
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	var r *authpb.NewTokenReply
 	err = g.security(ctx, func(ctx context.Context, c authpb.AuthClient) (err error) {
-		r, err = c.NewToken(ctx, &authpb.NewTokenRequest{Seconds: int64(g.timeout/time.Second) + 1, Uses: 1, Roles: []uint32{uint32(role)}, Name: []byte(name)})
+		r, err = c.NewToken(ctx, &authpb.NewTokenRequest{Seconds: int64(g.Timeout/time.Second) + 1, Uses: 1, Roles: []uint32{uint32(role)}, Name: []byte(name)})
 		return err
 	})
 	if err != nil {
@@ -82,7 +83,7 @@ func (g *global) newKeys(ctx context.Context, role auth.Role, name string) (*aut
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.timeout)
+	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
 	host, _ := os.Hostname() // for people
 	e := rpc.Enroll{Masters: addrs, Token: &token, Role: role, Name: name, Host: host}

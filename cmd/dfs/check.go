@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/proto/adminpb"
@@ -93,11 +94,11 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			path := ""
 			if len(args) > 0 {
 				path = args[0]
-				t, err := g.resolve(cmd.Context(), path, fromRoot)
+				t, err := g.Resolve(cmd.Context(), path, fromRoot)
 				if err != nil {
 					return err
 				}
-				req.Path, req.Ino = t.path, uint64(t.ino)
+				req.Path, req.Ino = t.Path, uint64(t.Ino)
 			}
 			if after != "" {
 				chunk, place, _ := strings.Cut(strings.ToLower(strings.TrimSpace(after)), ".")
@@ -120,7 +121,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 				}
 				return err
 			}
-			if err := g.emit(cmd, view, view.table(), func(w io.Writer) { view.print(w) }); err != nil {
+			if err := g.Emit(cmd, view, view.table(), func(w io.Writer) { view.print(w) }); err != nil {
 				return err
 			}
 			if after != "" {
@@ -132,7 +133,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			return nil
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&quick, "quick", false, "check presence and length only, read no data")
 	cmd.Flags().BoolVar(&lost, "lost", false, "list only the files that cannot be read")
 	cmd.Flags().BoolVar(&repair, "repair", false, "restore damaged copies, and wait for it")
@@ -150,7 +151,7 @@ func (g *global) runCheck(cmd *cobra.Command, path string, req *adminpb.CheckReq
 	var view *checkView
 	var errno dfs.Errno
 	reported := time.Now()
-	err := g.adminStream(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) error {
+	err := g.AdminStream(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) error {
 		if view != nil {
 			req.After, req.Place, req.Again = view.next, view.place, append(req.Again, view.chunks()...)
 		}
@@ -259,7 +260,7 @@ func (v *checkView) progress() string {
 	if v.Chunks == 0 || v.Chunks >= v.total {
 		return text
 	}
-	text += fmt.Sprintf("; %s to go", count(int(v.total-v.Chunks), "chunk"))
+	text += fmt.Sprintf("; %s to go", command.Count(int(v.total-v.Chunks), "chunk"))
 	if done := v.Chunks - v.before.Chunks; done > 0 {
 		text += fmt.Sprintf(", about %v", (time.Since(v.began) / time.Duration(done) * time.Duration(v.total-v.Chunks)).Round(time.Second))
 	}
@@ -267,7 +268,7 @@ func (v *checkView) progress() string {
 }
 
 func (v *checkView) looked() string {
-	return fmt.Sprintf("%s, %s, %s read, %s", count(int(v.Chunks), "chunk"), count(int(v.Fragments), "fragment"), text.Bytes(v.Bytes), count(len(v.Findings), "finding"))
+	return fmt.Sprintf("%s, %s, %s read, %s", command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Fragments), "fragment"), text.Bytes(v.Bytes), command.Count(len(v.Findings), "finding"))
 }
 
 // filesWorthAPlace is the number of files from which a resumed check skips the metadata that it has covered.
@@ -286,10 +287,10 @@ func (v *checkView) broken(w io.Writer) {
 	}
 }
 
-func (v *checkView) table() table {
-	t := table{columns: []string{"CHUNK", "KIND", "SERVER", "REPAIRED", "FILES"}}
+func (v *checkView) table() command.Table {
+	t := command.Table{Columns: []string{"CHUNK", "KIND", "SERVER", "REPAIRED", "FILES"}}
 	for _, f := range v.Findings {
-		t.rows = append(t.rows, []string{f.Chunk, f.Kind, f.Server, fmt.Sprint(f.Repaired), fmt.Sprint(f.Count)})
+		t.Rows = append(t.Rows, []string{f.Chunk, f.Kind, f.Server, fmt.Sprint(f.Repaired), fmt.Sprint(f.Count)})
 	}
 	return t
 }

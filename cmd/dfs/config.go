@@ -13,21 +13,6 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// configView is the schema of `dfs config list -o json`.
-type configView struct {
-	Schema   string        `json:"schema"` // dfs.config/v1
-	Settings []settingView `json:"settings"`
-}
-
-type settingView struct {
-	Name    string `json:"name"`
-	Value   string `json:"value"`
-	Set     bool   `json:"set"` // false: each daemon uses its own flag
-	Default string `json:"default"`
-	Kind    string `json:"kind"`
-	Text    string `json:"text"`
-}
-
 func newConfig(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "config",
@@ -37,45 +22,6 @@ overrides the flag of a daemon. Without it, each daemon uses its own flag.`,
 	}, newConfigList(g), newConfigGet(g), newConfigSet(g))
 }
 
-// fetchConfig lists all settings, or only the named one.
-func (g *environment) fetchConfig(ctx context.Context, name string) (configView, error) {
-	return g.fetchConfigAt(ctx, "", name)
-}
-
-// fetchConfigAt asks the cluster that a path on a mount leads to.
-func (g *environment) fetchConfigAt(ctx context.Context, path, name string) (v configView, err error) {
-	v.Schema = "dfs.config/v1"
-	var reply *adminpb.ConfigReply
-	err = g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Config(ctx, &adminpb.ConfigRequest{})
-		return err
-	})
-	if s := dfs.FindSetting(name); s != nil {
-		name = s.Name
-	}
-	for _, s := range reply.GetSettings() {
-		if name == "" || s.Name == name {
-			v.Settings = append(v.Settings, settingView{Name: s.Name, Value: s.Value, Set: s.Set, Default: s.Default, Kind: s.Kind, Text: s.Text})
-		}
-	}
-	if err == nil && len(v.Settings) == 0 {
-		err = fmt.Errorf("no setting is named %s: see dfs config list", name)
-	}
-	return v, err
-}
-
-func (v configView) table() table {
-	t := table{columns: []string{"NAME", "VALUE", "SET", "MEANING", "KIND", "DEFAULT"}, narrow: 4}
-	for _, s := range v.Settings {
-		set := "no"
-		if s.Set {
-			set = "yes"
-		}
-		t.rows = append(t.rows, []string{s.Name, s.Value, set, s.Text, s.Kind, s.Default})
-	}
-	return t
-}
-
 func newConfigList(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
@@ -83,11 +29,11 @@ func newConfigList(g *global) *cobra.Command {
 		Example: "  dfs config list\n  dfs config list -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v, err := g.fetchConfig(cmd.Context(), "")
+			v, err := g.FetchConfig(cmd.Context(), "")
 			if err != nil {
 				return err
 			}
-			return g.emit(cmd, v, v.table(), nil)
+			return g.Emit(cmd, v, v.Table(), nil)
 		},
 	}
 }
@@ -99,11 +45,11 @@ func newConfigGet(g *global) *cobra.Command {
 		Example: "  dfs config get repair-after",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := g.fetchConfig(cmd.Context(), args[0])
+			v, err := g.FetchConfig(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			return g.emit(cmd, v, v.table(), nil)
+			return g.Emit(cmd, v, v.Table(), nil)
 		},
 	}
 }
@@ -128,7 +74,7 @@ func newConfigSet(g *global) *cobra.Command {
 					value = plain // otherwise the masters answer, because newer ones may accept it
 				}
 			}
-			err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value})
 				return err
 			})

@@ -18,6 +18,7 @@ import (
 	"dfs"
 	chunkserver "dfs/chunk/server"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/fuse"
 	"dfs/internal/cli"
 	"dfs/internal/enroll"
@@ -272,7 +273,7 @@ const healthyTimeout = 2 * time.Minute
 func (d *dev) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	masters := (&global{environment{timeout: healthyTimeout}}).connect(d.masters)
+	masters := (&global{command.Env{Timeout: healthyTimeout}}).Connect(d.masters)
 	defer masters.Close()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
@@ -352,7 +353,7 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 
 func (d *dev) announce(cmd *cobra.Command, s3 string) {
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "dfs is up: %s, %s, data in %s\n", count(len(d.masters), "master"), count(d.o.chunks, "chunk server"), d.o.dir)
+	fmt.Fprintf(out, "dfs is up: %s, %s, data in %s\n", command.Count(len(d.masters), "master"), command.Count(d.o.chunks, "chunk server"), d.o.dir)
 	if d.o.mount != "" {
 		fmt.Fprintf(out, "mounted on %s\n", d.o.mount)
 	} else {

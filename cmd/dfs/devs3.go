@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/loopback"
 	"dfs/internal/machine"
 	"dfs/internal/wait"
@@ -33,8 +34,8 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 	if err != nil {
 		return "", err
 	}
-	g, url := &global{environment{masters: strings.Join(d.masters, ","), timeout: d.o.opTimeout}}, "http://"+addrs[0]
-	cmd := exec.Command(program, "--masters", g.masters, "--listen", addrs[0], "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
+	g, url := &global{command.Env{Masters: strings.Join(d.masters, ","), Timeout: d.o.opTimeout}}, "http://"+addrs[0]
+	cmd := exec.Command(program, "--masters", g.Masters, "--listen", addrs[0], "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return "", err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/proto/adminpb"
@@ -37,11 +38,11 @@ answer, or runs an older version.`,
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"SERVER", "FOLDER", "STATE", "SIZE", "FREE"}}
+			t := command.Table{Columns: []string{"SERVER", "FOLDER", "STATE", "SIZE", "FREE"}}
 			for _, d := range v.Disks {
-				t.rows = append(t.rows, []string{d.Server, d.Folder, d.State, text.Bytes(d.Total), text.Bytes(d.Free)})
+				t.Rows = append(t.Rows, []string{d.Server, d.Folder, d.State, text.Bytes(d.Total), text.Bytes(d.Free)})
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 	return cli.Group(&cobra.Command{Use: "disks", Short: "Show the disks of the chunk servers"}, list)
@@ -49,7 +50,7 @@ answer, or runs an older version.`,
 
 func (g *global) fetchDisks(ctx context.Context) (disksView, error) {
 	v := disksView{Schema: "dfs.disks/v1", Disks: []diskView{}}
-	err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		r, err := c.Disks(ctx, &adminpb.DisksRequest{})
 		for _, d := range r.GetDisks() {
 			v.Disks = append(v.Disks, diskView{d.Server, string(d.Dir), d.State, d.TotalBytes, d.FreeBytes})

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/internal/machine"
@@ -49,11 +50,11 @@ Exit codes: 0 nothing to fix, 3 a warning or worse.`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := g.examine(cmd.Context())
-			t := table{columns: []string{"CHECK"}}
+			t := command.Table{Columns: []string{"CHECK"}}
 			for _, f := range v.Findings {
-				t.rows = append(t.rows, []string{f.Check})
+				t.Rows = append(t.Rows, []string{f.Check})
 			}
-			if err := cmp.Or(context.Cause(cmd.Context()), g.emit(cmd, v, t, v.print)); err != nil {
+			if err := cmp.Or(context.Cause(cmd.Context()), g.Emit(cmd, v, t, v.print)); err != nil {
 				return err
 			}
 			if slices.ContainsFunc(v.Findings, func(f machine.Finding) bool { return f.Result == health.Warning || f.Result == health.Critical }) {
@@ -77,7 +78,7 @@ func (g *global) examine(ctx context.Context) doctorView {
 	found := machine.Examine(ctx)
 	if err := g.examineCluster(ctx, &found); cli.Code(err) == cli.ExitUsage {
 		found.Add("cluster", health.Note, "give --masters", "not checked: %v", err)
-	} else if notAllowed(err) {
+	} else if command.NotAllowed(err) {
 		found.Add("cluster", health.Note, "run 'dfs auth token --role viewer --uses 1' on a machine of a master, and give --masters TOKEN@ADDRESS once", "not checked: this user has no certificate for that")
 	} else if err != nil {
 		known := g.withoutStatus(ctx)
@@ -90,8 +91,8 @@ func (g *global) examine(ctx context.Context) doctorView {
 func (g *global) examineCluster(ctx context.Context, found *machine.Findings) error {
 	var st *adminpb.StatusReply
 	var asked, answered time.Time
-	if err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		if g.lacksRole(adminpb.Admin_Status_FullMethodName) {
+	if err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		if g.LacksRole(adminpb.Admin_Status_FullMethodName) {
 			return nil
 		}
 		asked = time.Now()
@@ -108,7 +109,7 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 	examineNetwork(ctx, found, st)
 	g.examinePackets(ctx, found, dfs.ClusterID(st.Cluster), daemonsOf(st))
 	examineVersions(found, st)
-	if !g.lacksRole(authpb.Auth_List_FullMethodName) {
+	if !g.LacksRole(authpb.Auth_List_FullMethodName) {
 		g.examineCertificates(ctx, found)
 	}
 	disks, _ := g.fetchDisks(ctx) // an older leader has only the reasons below
@@ -121,7 +122,7 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 		found.Add("health", r.Severity, r.Next, "%s: %s", r.Code, r.Message)
 	}
 	if len(st.Reasons) == 0 {
-		found.Add("health", machine.Fine, "", "%s and %s work", count(len(st.Masters), "master"), count(len(st.Servers), "chunk server"))
+		found.Add("health", machine.Fine, "", "%s and %s work", command.Count(len(st.Masters), "master"), command.Count(len(st.Servers), "chunk server"))
 	}
 	return nil
 }
@@ -130,10 +131,10 @@ func (g *global) examineCertificates(ctx context.Context, found *machine.Finding
 	if a, err := g.fetchAuth(ctx); err == nil && a.Security == "none" {
 		found.Add("certificates", health.Warning, "run 'dfs auth enable', then 'dfs auth require'", "the cluster has none: each program that reaches it can read and change everything")
 	} else if err == nil && len(a.Daemons)+len(a.Clear) > 0 {
-		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", count(len(a.Daemons), "daemon"), count(len(a.Clear), "mount"))
+		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", command.Count(len(a.Daemons), "daemon"), command.Count(len(a.Clear), "mount"))
 	} else if err == nil {
 		found.Add("certificates", machine.Fine, "", "all programs have one; they are %s", a.Security)
-	} else if !notAllowed(err) {
+	} else if !command.NotAllowed(err) {
 		found.Add("certificates", health.Note, "", "not checked: %v", err)
 	}
 }
@@ -178,7 +179,7 @@ func examineNetwork(ctx context.Context, found *machine.Findings, st *adminpb.St
 		}
 	}
 	if len(*found) == before && len(addrs) > 0 {
-		found.Add("network", machine.Fine, "", "this machine reaches %s, each within %s", count(len(addrs), "daemon"), text.Duration(slices.Max(trips)))
+		found.Add("network", machine.Fine, "", "this machine reaches %s, each within %s", command.Count(len(addrs), "daemon"), text.Duration(slices.Max(trips)))
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/wait"
 	"dfs/proto/adminpb"
@@ -83,7 +84,7 @@ or writes depend on that part.`,
 				if dryRun {
 					return nil
 				}
-				if err := confirm(cmd, yes); err != nil {
+				if err := command.Confirm(cmd, yes); err != nil {
 					return err
 				}
 				req.DryRun = false
@@ -101,7 +102,7 @@ or writes depend on that part.`,
 
 func (g *global) callDrill(ctx context.Context, req *adminpb.DrillRequest) ([]string, error) {
 	var reply *adminpb.DrillReply
-	err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		reply, err = c.Drill(ctx, req)
 		return err
 	})
@@ -135,7 +136,7 @@ func (g *global) drill(cmd *cobra.Command, req *adminpb.DrillRequest, wait time.
 	if err = errors.Join(err, perr); err != nil {
 		return err
 	}
-	if err := g.emit(cmd, view, view.table(), func(w io.Writer) { view.print(w) }); err != nil {
+	if err := g.Emit(cmd, view, view.table(), func(w io.Writer) { view.print(w) }); err != nil {
 		return err
 	}
 	if view.Writes.Failed+view.Reads.Failed > 0 || !view.Repaired {
@@ -177,13 +178,13 @@ func allBack(st *statusView) bool {
 	return true
 }
 
-func (v *drillView) table() table {
-	t := table{columns: []string{"PROBE", "DONE", "FAILED", "LONGEST"}}
+func (v *drillView) table() command.Table {
+	t := command.Table{Columns: []string{"PROBE", "DONE", "FAILED", "LONGEST"}}
 	for _, p := range []struct {
 		name string
 		probeView
 	}{{"writes", v.Writes}, {"reads", v.Reads}} {
-		t.rows = append(t.rows, []string{p.name, fmt.Sprint(p.Done), fmt.Sprint(p.Failed), fmt.Sprintf("%.3f s", p.Pause)})
+		t.Rows = append(t.Rows, []string{p.name, fmt.Sprint(p.Done), fmt.Sprint(p.Failed), fmt.Sprintf("%.3f s", p.Pause)})
 	}
 	return t
 }
@@ -221,21 +222,21 @@ type probe struct {
 
 // startProbe starts a probe, and returns after its first successful write.
 func (g *global) startProbe(ctx context.Context) (*probe, error) {
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	p := &probe{dir: fmt.Sprintf("/.dfs-drill-%d", time.Now().UnixNano())}
-	if p.writer, err = g.dial(ctx, client.Config{Masters: addrs}); err != nil {
+	if p.writer, err = g.Dial(ctx, client.Config{Masters: addrs}); err != nil {
 		return nil, err
 	}
-	if p.reader, err = g.dial(ctx, client.Config{Masters: addrs, CacheBytes: 1}); err != nil {
+	if p.reader, err = g.Dial(ctx, client.Config{Masters: addrs, CacheBytes: 1}); err != nil {
 		return nil, errors.Join(err, p.writer.Close())
 	}
 	if _, err := p.writer.MkdirAll(ctx, dfs.Cred{Checked: true}, p.dir, 0o700); err != nil {
 		return nil, errors.Join(err, p.writer.Close(), p.reader.Close())
 	}
-	first, cancel := context.WithTimeout(ctx, g.timeout)
+	first, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
 	ctx, p.stop = context.WithCancel(ctx)
 	if err := p.write(first, 0); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/meta/query"
@@ -63,7 +64,7 @@ Exit code 1: there is such a folder.`,
 			return g.emitUsage(cmd, given, u)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().Uint32VarP(&depth, "depth", "d", 0, "also show the folders down to this depth")
 	return cmd
 }
@@ -77,18 +78,18 @@ func (g *global) emitUsage(cmd *cobra.Command, path string, u *adminpb.UsageRepl
 		v.Folders = append(v.Folders, duLine{Path: path, Exact: cli.Bytes(path), Bytes: x.Bytes, Files: x.Files, History: x.History})
 	}
 	slices.SortFunc(v.Folders[1:], func(a, b duLine) int { return strings.Compare(a.Path, b.Path) })
-	t := table{columns: []string{"PATH", "BYTES", "FILES", "HISTORY"}}
+	t := command.Table{Columns: []string{"PATH", "BYTES", "FILES", "HISTORY"}}
 	for _, x := range v.Folders {
-		t.rows = append(t.rows, []string{x.Path, text.Bytes(x.Bytes), fmt.Sprint(x.Files), text.Bytes(x.History)})
+		t.Rows = append(t.Rows, []string{x.Path, text.Bytes(x.Bytes), fmt.Sprint(x.Files), text.Bytes(x.History)})
 	}
-	if err := g.emit(cmd, v, t, nil); err != nil {
+	if err := g.Emit(cmd, v, t, nil); err != nil {
 		return err
 	}
-	if u.AreaHistory != nil && (g.output == "table" || g.output == "wide") {
+	if u.AreaHistory != nil && (g.Output == "table" || g.Output == "wide") {
 		fmt.Fprintf(cmd.OutOrStdout(), "The folder is a subvolume. Snapshots keep %s of it.\n", text.Bytes(*u.AreaHistory))
 	}
 	if u.Closed > 0 {
-		return fmt.Errorf("the sums lack %s that you may not list", count(int(u.Closed), "folder"))
+		return fmt.Errorf("the sums lack %s that you may not list", command.Count(int(u.Closed), "folder"))
 	}
 	return nil
 }
@@ -102,12 +103,12 @@ func (g *global) usage(ctx context.Context, path string, fromRoot bool, depth ui
 		reply := &adminpb.UsageReply{}
 		if req.Skip = uint32(len(lines)); fromRoot {
 			req.Path = []byte(path)
-			err = g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+			err = g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 				reply, err = c.Usage(ctx, req)
 				return err
 			})
 		} else {
-			err = byMount(path, g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Usage{Usage: req}}, reply))
+			err = command.ByMount(path, g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Usage{Usage: req}}, reply))
 		}
 		switch errno := dfs.Errno(reply.GetErrno()); {
 		case err != nil:

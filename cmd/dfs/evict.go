@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
@@ -34,18 +35,18 @@ until the client's leases have ended. A client that still works opens a new sess
 				return fmt.Errorf("no client is named %s: see 'dfs clients list'", args[0])
 			}
 			for _, s := range sessions {
-				fmt.Fprintf(cmd.ErrOrStderr(), "plan: end session %s of %s, with %s\n", s.ID, cli.Printable(s.Host+":"+s.Mountpoint), count(int(s.Open), "open file"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "plan: end session %s of %s, with %s\n", s.ID, cli.Printable(s.Host+":"+s.Mountpoint), command.Count(int(s.Open), "open file"))
 			}
 			if dryRun {
 				return nil
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			for _, s := range sessions {
 				id, err := strconv.ParseUint(s.ID, 16, 64)
 				if err == nil {
-					err = g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error { // it outlasts a try of admin
+					err = g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error { // it outlasts a try of admin
 						_, err := c.Evict(ctx, &adminpb.EvictRequest{Session: id})
 						return err
 					})

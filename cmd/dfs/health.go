@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/proto/adminpb"
@@ -45,7 +46,7 @@ func newHealth(g *global) *cobra.Command {
 					}
 				}
 			}
-			return g.emit(cmd, v, v.table(), nil)
+			return g.Emit(cmd, v, v.table(), nil)
 		},
 	}
 	rules := &cobra.Command{
@@ -53,7 +54,7 @@ func newHealth(g *global) *cobra.Command {
 		Short:   "Print alert rules for Prometheus, one for each health code",
 		Example: "  dfs health rules >/etc/prometheus/dfs.rules.yml",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return emitYAML(cmd.OutOrStdout(), health.Rules()) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return command.EmitYAML(cmd.OutOrStdout(), health.Rules()) },
 	}
 	return cli.Group(&cobra.Command{Use: "health", Short: "Explain and mute health codes, and export alerts and dashboards"}, explain, newHealthMute(g), newHealthUnmute(g), rules, newHealthBoards())
 }
@@ -93,7 +94,7 @@ func (g *global) mute(cmd *cobra.Command, code string, lasts time.Duration, resu
 	if err != nil {
 		return err
 	}
-	err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 		_, err := c.Mute(ctx, &adminpb.MuteRequest{Code: v.Code, Seconds: int64(lasts / time.Second)})
 		return err
 	})
@@ -124,10 +125,10 @@ func explainCode(code string) (healthView, error) {
 	return healthView{Schema: "dfs.health/v1", Code: c.Name, Meaning: c.Meaning, Next: c.Next, Here: []health.Reason{}}, nil
 }
 
-func (v healthView) table() table {
-	t := table{columns: []string{"CODE", v.Code}, rows: [][]string{{"meaning", v.Meaning}, {"next", v.Next}}}
+func (v healthView) table() command.Table {
+	t := command.Table{Columns: []string{"CODE", v.Code}, Rows: [][]string{{"meaning", v.Meaning}, {"next", v.Next}}}
 	for _, r := range v.Here {
-		t.rows = append(t.rows, []string{"here", r.Message})
+		t.Rows = append(t.Rows, []string{"here", r.Message})
 	}
 	return t
 }

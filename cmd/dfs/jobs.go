@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/proto/adminpb"
@@ -91,7 +92,7 @@ setting that controls it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminpb.ControlJobRequest{Id: args[0], Change: change}
 			err := g.adminOrOwn(*mount, func() error {
-				return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+				return g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 					_, err := c.ControlJob(ctx, req)
 					return err
 				})
@@ -111,7 +112,7 @@ setting that controls it.`,
 // fetchJobs lists the jobs. path may be on a mount of the cluster.
 func (g *global) fetchJobs(ctx context.Context, path string) ([]*adminpb.Job, error) {
 	var reply *adminpb.JobsReply
-	err := g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	err := g.Admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		reply, err = c.Jobs(ctx, &adminpb.JobsRequest{})
 		return err
 	})
@@ -142,13 +143,13 @@ func (g *global) jobs(cmd *cobra.Command, mount string) error {
 		return err
 	}, func(path string) (err error) {
 		list, err = g.ownJobs(cmd.Context(), path, "")
-		return byMount(path, err)
+		return command.ByMount(path, err)
 	})
 	if err != nil {
 		return err
 	}
 	v := jobsView{Schema: "dfs.jobs/v1", Jobs: []jobView{}}
-	t := table{columns: []string{"JOB", "KIND", "STATE", "LEFT", "TIME LEFT", "WHAT"}}
+	t := command.Table{Columns: []string{"JOB", "KIND", "STATE", "LEFT", "TIME LEFT", "WHAT"}}
 	for _, j := range list {
 		x, left, end := jobViewOf(j)
 		kind := x.Kind
@@ -156,7 +157,7 @@ func (g *global) jobs(cmd *cobra.Command, mount string) error {
 			kind += " " + x.Target
 		}
 		v.Jobs = append(v.Jobs, x)
-		t.rows = append(t.rows, []string{x.ID, kind, x.State, left, end, x.Text})
+		t.Rows = append(t.Rows, []string{x.ID, kind, x.State, left, end, x.Text})
 	}
-	return g.emit(cmd, v, t, nil)
+	return g.Emit(cmd, v, t, nil)
 }

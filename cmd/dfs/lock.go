@@ -15,6 +15,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
@@ -59,10 +60,10 @@ keep the file's locks to itself. They are not in this list.`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			view := locksView{Schema: "dfs.locks/v1", Locks: []lockView{}}
-			t := table{columns: []string{"WHAT", "KIND", "TYPE", "BYTES", "HOST", "PID", "TOKEN", "SESSION", "MOUNTPOINT"}, narrow: 7}
+			t := command.Table{Columns: []string{"WHAT", "KIND", "TYPE", "BYTES", "HOST", "PID", "TOKEN", "SESSION", "MOUNTPOINT"}, Narrow: 7}
 			for after, more := uint64(0), true; more; {
 				var reply *adminpb.LocksReply
-				err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+				err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 					reply, err = c.Locks(ctx, &adminpb.LocksRequest{After: after})
 					return err
 				})
@@ -72,12 +73,12 @@ keep the file's locks to itself. They are not in this list.`,
 				for _, l := range reply.Locks {
 					v := newLockView(l)
 					view.Locks = append(view.Locks, v)
-					t.rows = append(t.rows, v.row())
+					t.Rows = append(t.Rows, v.row())
 					after = l.Ino
 				}
 				more = reply.More
 			}
-			return g.emit(cmd, view, t, nil)
+			return g.Emit(cmd, view, t, nil)
 		},
 	}
 }
@@ -178,12 +179,12 @@ func (o *lockRun) run(cmd *cobra.Command, g *global, name string, command []stri
 	if err != nil {
 		return &cli.ExitCode{Code: noCommand, Err: err}
 	}
-	addrs, err := g.addresses(cmd.Context(), "")
+	addrs, err := g.Addresses(cmd.Context(), "")
 	if err != nil {
 		return err
 	}
 	host, _ := os.Hostname()
-	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, Host: host, Version: cli.Version(), OpTimeout: g.timeout})
+	fs, err := g.Dial(cmd.Context(), client.Config{Masters: addrs, Host: host, Version: cli.Version(), OpTimeout: g.Timeout})
 	if err != nil {
 		return err
 	}

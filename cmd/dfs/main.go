@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
+	"dfs/cmd/dfs/internal/history"
 	"dfs/internal/cli"
 )
 
@@ -18,7 +20,7 @@ func main() {
 }
 
 // global is the receiver of the commands of this package.
-type global struct{ environment }
+type global struct{ command.Env }
 
 const long = `dfs shows and changes a dfs cluster.
 
@@ -51,11 +53,11 @@ func newCommand() *cobra.Command {
 			if note := cli.ZoneNote(); note != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), "dfs:", cli.Printable(note))
 			}
-			return g.check()
+			return g.Check()
 		},
 	}
 	root.SetVersionTemplate("dfs {{.Version}}\n")
-	g.register(root.PersistentFlags())
+	g.Register(root.PersistentFlags())
 	cli.Group(root,
 		newDev(g),
 		newSetup(g),
@@ -90,7 +92,7 @@ func newCommand() *cobra.Command {
 		newVersion(g),
 		newMan(),
 	)
-	root.AddCommand(historyCommands(&g.environment)...)
+	root.AddCommand(history.Commands(&g.Env)...)
 	groupByTask(root)
 	return root
 }

@@ -1,15 +1,14 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/proto/adminpb"
@@ -38,7 +37,7 @@ func newMasterList(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return g.emit(cmd, mastersView{Schema: "dfs.masters/v1", Leader: status.Leader, Masters: status.Masters}, masterTable(status.Masters), nil)
+			return g.Emit(cmd, mastersView{Schema: "dfs.masters/v1", Leader: status.Leader, Masters: status.Masters}, masterTable(status.Masters), nil)
 		},
 	}
 }
@@ -56,7 +55,7 @@ metadata first, and gets its vote when it has caught up.`,
 			if err != nil {
 				return cli.Usagef("%s: %w", args[0], err)
 			}
-			return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			return g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				reply, err := c.AddMaster(ctx, &adminpb.AddMasterRequest{Addr: addr})
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "added %s\n", reply.Name)
@@ -86,14 +85,14 @@ other masters could not form a majority.`,
 				return err
 			}
 			left := len(status.Masters) - 1
-			fmt.Fprintf(cmd.ErrOrStderr(), "plan: remove %s; %s stay, and %d of them may fail\n", args[0], count(left, "master"), (left-1)/2)
+			fmt.Fprintf(cmd.ErrOrStderr(), "plan: remove %s; %s stay, and %d of them may fail\n", args[0], command.Count(left, "master"), (left-1)/2)
 			if dryRun {
 				return nil
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
-			return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			return g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.RemoveMaster(ctx, &adminpb.RemoveMasterRequest{Name: args[0], Force: force})
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", args[0])
@@ -150,7 +149,7 @@ func newMasterTransfer(g *global) *cobra.Command {
 			if len(args) == 1 {
 				request.Name = args[0]
 			}
-			return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			return g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				reply, err := c.TransferLeader(ctx, request)
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "%s leads\n", reply.Leader)
@@ -159,25 +158,4 @@ func newMasterTransfer(g *global) *cobra.Command {
 			})
 		},
 	}
-}
-
-// confirm asks on the terminal. Without a terminal it needs --yes.
-func confirm(cmd *cobra.Command, yes bool) error {
-	if yes {
-		return nil
-	}
-	if !isTerminal(os.Stdin) {
-		return cli.Refusedf("not confirmed: use --yes")
-	}
-	fmt.Fprint(cmd.ErrOrStderr(), "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-	if a := strings.ToLower(strings.TrimSpace(answer)); a != "y" && a != "yes" {
-		return cli.Refusedf("not confirmed: answer y, or use --yes")
-	}
-	return nil
-}
-
-func isTerminal(f *os.File) bool {
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs/auth"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/setup"
@@ -52,24 +53,24 @@ func newBackupView(file string, c masterdir.Checked) backupView {
 	return v
 }
 
-func (v backupView) table() table {
-	return table{
-		columns: []string{"FILE", "CLUSTER", "INDEX", "MADE", "ROWS", "BYTES", "PROBLEMS", "LEVEL", "PROGRAM", "SHA256"}, narrow: 7,
-		rows: [][]string{{v.File, v.Cluster, fmt.Sprint(v.Index), v.Made.Format(time.RFC3339), fmt.Sprint(v.Rows), fmt.Sprint(v.Bytes), fmt.Sprint(len(v.Problems)),
+func (v backupView) table() command.Table {
+	return command.Table{
+		Columns: []string{"FILE", "CLUSTER", "INDEX", "MADE", "ROWS", "BYTES", "PROBLEMS", "LEVEL", "PROGRAM", "SHA256"}, Narrow: 7,
+		Rows: [][]string{{v.File, v.Cluster, fmt.Sprint(v.Index), v.Made.Format(time.RFC3339), fmt.Sprint(v.Rows), fmt.Sprint(v.Bytes), fmt.Sprint(len(v.Problems)),
 			fmt.Sprint(v.Level), v.Program, v.Hash}},
 	}
 }
 
 // show prints a backup, and fails when its rows contradict each other.
 func (v backupView) show(g *global, cmd *cobra.Command) error {
-	if err := g.emit(cmd, v, v.table(), nil); err != nil {
+	if err := g.Emit(cmd, v, v.table(), nil); err != nil {
 		return err
 	}
 	for _, p := range v.Problems {
 		fmt.Fprintln(cmd.ErrOrStderr(), p)
 	}
 	if len(v.Problems) > 0 {
-		return &cli.ExitCode{Code: cli.ExitUnhealthy, Err: fmt.Errorf("the metadata has %s", count(len(v.Problems), "problem"))}
+		return &cli.ExitCode{Code: cli.ExitUnhealthy, Err: fmt.Errorf("the metadata has %s", command.Count(len(v.Problems), "problem"))}
 	}
 	return nil
 }
@@ -125,11 +126,11 @@ it repairs and moves the bytes of the backup as those of files.`,
 // keepDead has the cluster free no bytes for some time. It does not shorten the time of an earlier backup.
 func (g *global) keepDead(ctx context.Context, keep time.Duration) error {
 	const name = "keep-dead-until"
-	v, err := g.fetchConfig(ctx, name)
+	v, err := g.FetchConfig(ctx, name)
 	if err != nil {
 		return fmt.Errorf("--keep: %w", err)
 	}
-	now, err := g.leaderTime(ctx)
+	now, err := g.LeaderTime(ctx)
 	if err != nil {
 		return fmt.Errorf("--keep: %w", err)
 	}
@@ -137,7 +138,7 @@ func (g *global) keepDead(ctx context.Context, keep time.Duration) error {
 	if set, err := time.Parse(time.RFC3339, v.Settings[0].Value); err == nil && set.After(until) {
 		return nil
 	}
-	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	return g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		_, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: until.UTC().Format(time.RFC3339)})
 		return err
 	})
@@ -148,7 +149,7 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 	if _, err := os.Lstat(name); err == nil {
 		return c, cli.Refusedf("%s is there already: choose another name", name)
 	}
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return c, err
 	}
@@ -177,7 +178,7 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 
 // pipeBackup writes a backup to a stream, which cannot begin again after a change of the leader.
 func (g *global) pipeBackup(ctx context.Context, out io.Writer, keep time.Duration) (masterdir.Checked, error) {
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return masterdir.Checked{}, err
 	}
@@ -191,7 +192,7 @@ func (g *global) streamBackup(ctx context.Context, addrs []string, keep time.Dur
 			return c, err
 		}
 	}
-	masters := g.connect(addrs)
+	masters := g.Connect(addrs)
 	defer masters.Close()
 	written := false
 	err = masters.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -215,7 +216,7 @@ func (g *global) streamBackup(ctx context.Context, addrs []string, keep time.Dur
 		}
 		return err
 	})
-	return c, withExitCode(err)
+	return c, command.WithExitCode(err)
 }
 
 func seekStart(f *os.File) error {
@@ -293,7 +294,7 @@ stays on their disks.`,
 				return cli.Usagef("--keep=%v: want 0 or more, for example 168h", o.Keep)
 			}
 			// A restore into a spare folder tests a backup, so it is no error that the cluster runs.
-			known, _ := g.addresses(cmd.Context(), "") // a new machine knows no master
+			known, _ := g.Addresses(cmd.Context(), "") // a new machine knows no master
 			if live := setup.Listening(cmd.Context(), known); len(live) > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: a master still answers at %s: the restored one will not start beside a master of its cluster\n", strings.Join(live, ", "))
 			}

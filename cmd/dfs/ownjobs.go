@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/mountinfo"
 	"dfs/proto/adminpb"
@@ -19,17 +20,17 @@ import (
 // ownJobs lists the clones and removals of this user, through the mount of a path.
 func (g *global) ownJobs(ctx context.Context, path, id string) ([]*adminpb.Job, error) {
 	reply := &adminpb.JobsReply{}
-	err := g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_OwnJobs{OwnJobs: &adminpb.OwnJobsRequest{Id: id}}}, reply)
+	err := g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_OwnJobs{OwnJobs: &adminpb.OwnJobsRequest{Id: id}}}, reply)
 	return reply.Jobs, err
 }
 
 // cancelOwnJob cancels a clone or a removal of this user.
 func (g *global) cancelOwnJob(ctx context.Context, path string, req *adminpb.ControlJobRequest) error {
 	reply := &adminpb.TreeJobReply{}
-	err := g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_ControlJob{ControlJob: req}}, reply)
+	err := g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_ControlJob{ControlJob: req}}, reply)
 	switch errno := dfs.Errno(reply.Errno); {
 	case err != nil:
-		return byMount(path, err)
+		return command.ByMount(path, err)
 	case errno == dfs.ENOENT:
 		return fmt.Errorf("you have no job %q: see 'dfs jobs list'", req.Id)
 	case errno == dfs.EAGAIN:
@@ -51,7 +52,7 @@ func (g *global) adminOrOwn(mount string, admin func() error, own func(path stri
 		return own(path)
 	}
 	err := admin()
-	if g.masters == "" && (notAllowed(err) || cli.Code(err) == cli.ExitUsage || errors.Is(err, os.ErrPermission)) {
+	if g.Masters == "" && (command.NotAllowed(err) || cli.Code(err) == cli.ExitUsage || errors.Is(err, os.ErrPermission)) {
 		if path := usualMount(); path != "" {
 			return own(path)
 		}
@@ -62,7 +63,7 @@ func (g *global) adminOrOwn(mount string, admin func() error, own func(path stri
 // usualMount returns the working folder if it is on a mount, or else the only mount of this machine. It may be empty.
 func usualMount() (path string) {
 	if dir, err := unix.Getwd(); err == nil {
-		if _, err := mountAt(dir, dir); err == nil {
+		if _, err := command.MountAt(dir, dir); err == nil {
 			return dir
 		}
 	}

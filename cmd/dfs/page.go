@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/adminclient"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -41,7 +42,7 @@ The link leads to the first of the masters that answers, also when none of them 
 				return err
 			}
 			v := pageView{"dfs.page/v1", r.Link, r.Fingerprint}
-			return g.emit(cmd, v, table{columns: []string{"LINK"}, rows: [][]string{{v.Link}}}, func(out io.Writer) {
+			return g.Emit(cmd, v, command.Table{Columns: []string{"LINK"}, Rows: [][]string{{v.Link}}}, func(out io.Writer) {
 				fmt.Fprintln(out, v.Link)
 				fmt.Fprintf(cmd.ErrOrStderr(), "It works once, within 10 minutes. If the browser warns of the certificate, compare its SHA-256:\n%s\n", v.Fingerprint)
 			})
@@ -50,13 +51,13 @@ The link leads to the first of the masters that answers, also when none of them 
 }
 
 func (g *global) pageLink(ctx context.Context) (*adminpb.PageLinkReply, error) {
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, g.timeout)
+	bounded, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
-	c := g.connect(addrs)
+	c := g.Connect(addrs)
 	defer c.Close()
 	pool, err := c.Pool(bounded)
 	if err != nil {
@@ -64,7 +65,7 @@ func (g *global) pageLink(ctx context.Context) (*adminpb.PageLinkReply, error) {
 	}
 	errs := []error{errors.New("no master gives a link")}
 	for _, addr := range addrs {
-		r, err := linkOf(ctx, pool, addr, max(g.timeout/time.Duration(len(addrs)), time.Second))
+		r, err := linkOf(ctx, pool, addr, max(g.Timeout/time.Duration(len(addrs)), time.Second))
 		if err == nil {
 			return r, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/adminclient"
 	"dfs/internal/health"
 	"dfs/internal/machine"
@@ -48,15 +49,15 @@ func daemonsOf(st *adminpb.StatusReply) (all []endpoint) {
 // withPool calls fn with the addresses of the masters and connections for single daemons, unless there are none. The
 // caller's call to the leader has said why.
 func (g *global) withPool(ctx context.Context, fn func(pool *rpc.Pool, masters []string)) {
-	ctx, cancel := context.WithTimeout(ctx, min(g.timeout, pathTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(g.Timeout, pathTimeout))
 	defer cancel()
-	addrs, err := g.addresses(ctx, "")
+	addrs, err := g.Addresses(ctx, "")
 	if err != nil {
 		return
 	}
 	known := *g
-	known.keys = g.used
-	c := known.connect(addrs)
+	known.Keys = g.Used
+	c := known.Connect(addrs)
 	defer c.Close()
 	if pool, err := c.Pool(ctx); err == nil {
 		fn(pool, addrs)
@@ -85,7 +86,7 @@ func (h hearsay) next() string {
 // withoutStatus asks each master by itself.
 func (g *global) withoutStatus(ctx context.Context) (known hearsay) {
 	g.withPool(ctx, func(pool *rpc.Pool, masters []string) {
-		ctx, cancel := context.WithTimeout(ctx, min(g.timeout, pathTimeout))
+		ctx, cancel := context.WithTimeout(ctx, min(g.Timeout, pathTimeout))
 		defer cancel()
 		said := make([]hearsay, len(masters))
 		var wg sync.WaitGroup
@@ -155,7 +156,7 @@ func (g *global) examinePackets(ctx context.Context, found *machine.Findings, cl
 			}
 		}
 		if n := len(slices.DeleteFunc(tested, func(is bool) bool { return !is })); n > 0 && slices.Max(faults) == "" {
-			found.Add("packets", machine.Fine, "", "large packets pass to and from %s", count(n, "daemon"))
+			found.Add("packets", machine.Fine, "", "large packets pass to and from %s", command.Count(n, "daemon"))
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/placement"
 )
@@ -33,10 +34,10 @@ func newPolicyView(path string, l dfs.Layout) policyView {
 	}
 }
 
-func (v policyView) table() table {
-	return table{
-		columns: []string{"PATH", "POLICY", "SURVIVES", "WRITES AT", "RAW BYTES PER BYTE"},
-		rows:    [][]string{{v.Path, v.Policy, count(v.Survives, "lost server"), count(v.WritesAt, "server") + " up", v.Overhead}},
+func (v policyView) table() command.Table {
+	return command.Table{
+		Columns: []string{"PATH", "POLICY", "SURVIVES", "WRITES AT", "RAW BYTES PER BYTE"},
+		Rows:    [][]string{{v.Path, v.Policy, command.Count(v.Survives, "lost server"), command.Count(v.WritesAt, "server") + " up", v.Overhead}},
 	}
 }
 
@@ -67,10 +68,10 @@ func newPolicyGet(g *global) *cobra.Command {
 				return err
 			}
 			v := newPolicyView(args[0], l)
-			return g.emit(cmd, v, v.table(), nil)
+			return g.Emit(cmd, v, v.table(), nil)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -102,7 +103,7 @@ you add --recursive.`,
 				return err
 			}
 			if have := upServers(&status); have < l.Width() {
-				return cli.Refusedf("%s needs %s, %d are up: add servers, or choose fewer copies", l, count(l.Width(), "chunk server"), have)
+				return cli.Refusedf("%s needs %s, %d are up: add servers, or choose fewer copies", l, command.Count(l.Width(), "chunk server"), have)
 			}
 			if err := roomFor(&status, l); err != nil {
 				return cli.Refusedf("%v", err)
@@ -113,10 +114,10 @@ you add --recursive.`,
 					return err
 				}
 			}
-			return g.emit(cmd, v, v.table(), nil)
+			return g.Emit(cmd, v, v.table(), nil)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only test whether the cluster can hold it")
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also set it on all existing folders below")
 	return cmd
@@ -145,11 +146,11 @@ func upServers(status *statusView) int {
 
 // dialClusterOf opens a client of the cluster that a path is on.
 func (g *global) dialClusterOf(ctx context.Context, path string) (*client.FS, error) {
-	addrs, err := g.addresses(ctx, path)
+	addrs, err := g.Addresses(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	return g.dial(ctx, client.Config{Masters: addrs, OpTimeout: g.timeout})
+	return g.Dial(ctx, client.Config{Masters: addrs, OpTimeout: g.Timeout})
 }
 
 func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, recursive bool) error {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
+	"dfs/cmd/dfs/internal/history"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
@@ -68,7 +70,7 @@ func (o *quotaOf) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.group, "group", "", "name or number of a group, instead of FOLDER")
 	cmd.Flags().BoolVar(&o.eachUser, "each-user", false, "the default quota of each user without a quota, except root")
 	cmd.Flags().BoolVar(&o.eachGroup, "each-group", false, "the default quota of each group without a quota, except root's")
-	rootFlag(cmd, &o.fromRoot)
+	command.RootFlag(cmd, &o.fromRoot)
 }
 
 // request finds the quota, and returns the arguments after the folder.
@@ -83,7 +85,7 @@ func (o *quotaOf) request(ctx context.Context, g *global, args []string) (req *a
 		return nil, nil, cli.Usagef(quotaOfUsage)
 	case id == "":
 		req.Kind = adminpb.Quota_FOLDER
-		req.Number, err = g.realFolder(ctx, args[0], o.fromRoot)
+		req.Number, err = g.RealFolder(ctx, args[0], o.fromRoot)
 		return req, args[1:], err
 	case o.group != "":
 		req.Kind = adminpb.Quota_GROUP
@@ -99,18 +101,6 @@ func (o *quotaOf) request(ctx context.Context, g *global, args []string) (req *a
 		err = cli.Usagef("this machine knows no %s %s: give the number", strings.ToLower(req.Kind.String()), id)
 	}
 	return req, args, err
-}
-
-// limitOf reads a limit; 0 is none.
-func limitOf(text string, parse func(string) (int64, error)) (*int64, error) {
-	if _, err := input.Word(text, "none", "off", "unlimited"); err == nil {
-		return new(int64), nil
-	}
-	n, err := parse(text)
-	if err != nil {
-		return nil, cli.Usagef("%s: %w, or none", text, err)
-	}
-	return &n, nil
 }
 
 func newQuotaSet(g *global) *cobra.Command {
@@ -142,7 +132,7 @@ and mv copies. The boundary stays when the quota is removed.`,
 				if n, err := parse(text); err == nil && n == 0 {
 					zero = true
 				}
-				return limitOf(text, parse)
+				return command.LimitOf(text, parse)
 			}
 			if err == nil && len(rest) == 1 {
 				req.BytesMax, err = limit(rest[0], input.Size)
@@ -205,7 +195,7 @@ func newQuotaRemove(g *global) *cobra.Command {
 func (g *global) setQuota(cmd *cobra.Command, req *adminpb.SetQuotaRequest, args []string) error {
 	ctx, reply := cmd.Context(), &adminpb.SetQuotaReply{}
 	for reported := time.Now(); !reply.Ready; {
-		err := g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		err := g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 			reply, err = c.SetQuota(ctx, req)
 			return err
 		})
@@ -228,7 +218,7 @@ func (g *global) setQuota(cmd *cobra.Command, req *adminpb.SetQuotaRequest, args
 	}
 	if req.Kind == adminpb.Quota_FOLDER {
 		reply.Quota.Path = []byte(args[0])
-		noteLinked(cmd.ErrOrStderr(), args[0], reply, fmt.Sprintf("Each counts for one folder only, and %d count for another one", reply.Uncounted))
+		history.NoteLinked(cmd.ErrOrStderr(), args[0], reply, fmt.Sprintf("Each counts for one folder only, and %d count for another one", reply.Uncounted))
 	}
 	return g.showQuotas(cmd, []*adminpb.Quota{reply.Quota}, "")
 }
@@ -243,15 +233,15 @@ count there: those of the folders above, of the user, and of the user's groups.`
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			reply := &adminpb.QuotasReply{}
 			if len(args) == 0 {
-				err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+				err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 					reply, err = c.Quotas(ctx, &adminpb.QuotasRequest{})
 					return err
 				})
 			}
-			if _, notHere := mountOf("."); len(args) > 0 || notAllowed(err) && notHere == nil {
+			if _, notHere := command.MountOf("."); len(args) > 0 || command.NotAllowed(err) && notHere == nil {
 				path, question := append(args, ".")[0], &adminpb.Question{About: &adminpb.Question_Quotas{Quotas: &adminpb.QuotasRequest{}}}
 				reply = &adminpb.QuotasReply{}
-				err = byMount(path, g.ask(cmd.Context(), path, question, reply))
+				err = command.ByMount(path, g.Ask(cmd.Context(), path, question, reply))
 			}
 			if err != nil {
 				return err
@@ -262,7 +252,7 @@ count there: those of the folders above, of the user, and of the user's groups.`
 }
 
 func (g *global) showQuotas(cmd *cobra.Command, list []*adminpb.Quota, none string) error {
-	v, t := quotasView{Schema: "dfs.quotas/v1", Quotas: []quotaView{}}, table{columns: []string{"NAME", "KIND", "BYTES", "FILES"}}
+	v, t := quotasView{Schema: "dfs.quotas/v1", Quotas: []quotaView{}}, command.Table{Columns: []string{"NAME", "KIND", "BYTES", "FILES"}}
 	for _, q := range list {
 		x := quotaView{
 			Kind: strings.ToLower(q.Kind.String()), ID: q.Number, Name: quotaName(q), Exact: cli.Bytes(string(q.Path)), Counted: q.Counted, Inherited: q.Inherited,
@@ -294,23 +284,23 @@ func (g *global) showQuotas(cmd *cobra.Command, list []*adminpb.Quota, none stri
 			}
 			return cell
 		}
-		v.Quotas, t.rows = append(v.Quotas, x), append(t.rows, []string{x.Name, kind,
+		v.Quotas, t.Rows = append(v.Quotas, x), append(t.Rows, []string{x.Name, kind,
 			cell(func(n int64) string { return text.Bytes(uint64(max(n, 0))) }, q.Bytes, q.BytesMax, q.BytesSoft, x.BytesGraceEnd),
 			cell(func(n int64) string { return strconv.FormatInt(n, 10) }, q.Files, q.FilesMax, q.FilesSoft, x.FilesGraceEnd)})
 	}
 	if len(list) == 0 {
-		return g.emit(cmd, v, t, func(w io.Writer) { fmt.Fprintln(w, none) })
+		return g.Emit(cmd, v, t, func(w io.Writer) { fmt.Fprintln(w, none) })
 	}
-	return g.emit(cmd, v, t, nil)
+	return g.Emit(cmd, v, t, nil)
 }
 
 // graceText says how long a use may be above a soft limit. end is zero while it is not above it.
 func graceText(seconds int64, end time.Time) string {
 	switch left := time.Until(end); {
 	case end.IsZero():
-		return " (grace " + spanText(time.Duration(seconds)*time.Second) + ")"
+		return " (grace " + command.SpanText(time.Duration(seconds)*time.Second) + ")"
 	case left > 0:
-		return " (" + spanText(roughly(left)) + " left)"
+		return " (" + command.SpanText(roughly(left)) + " left)"
 	}
 	return " (grace is over)"
 }
@@ -331,7 +321,7 @@ func quotaName(q *adminpb.Quota) string {
 	case q.Kind == adminpb.Quota_DEFAULT_USER, q.Kind == adminpb.Quota_DEFAULT_GROUP:
 		return "(default)"
 	case q.Kind == adminpb.Quota_USER:
-		return userText(uint32(q.Number))
+		return command.UserText(uint32(q.Number))
 	case q.Kind == adminpb.Quota_FOLDER && len(q.Path) > 0:
 		return string(q.Path)
 	case q.Kind == adminpb.Quota_FOLDER:

@@ -11,12 +11,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/client/objects"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/meta"
 	"dfs/object"
@@ -36,25 +33,8 @@ dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	)
 }
 
-// objects calls the leader's service for S3.
-func (g *environment) objects(ctx context.Context, path string, fn func(context.Context, metapb.ObjectsClient) error) error {
-	err := g.leader(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, metapb.NewObjectsClient(conn)) })
-	if status.Code(err) == codes.Unimplemented {
-		return errors.New("the masters are of a version without S3: update them")
-	}
-	return err
-}
-
-func (g *environment) buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
-	err = g.objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) (err error) {
-		all, err = objects.Buckets(ctx, c)
-		return err
-	})
-	return all, err
-}
-
 func (g *global) putBucket(ctx context.Context, path string, req *metapb.PutBucketRequest) error {
-	return g.objects(ctx, path, func(ctx context.Context, c metapb.ObjectsClient) error {
+	return g.Objects(ctx, path, func(ctx context.Context, c metapb.ObjectsClient) error {
 		r, err := c.PutBucket(ctx, req)
 		return cmp.Or(err, rpc.Errno(r.GetErrno()))
 	})
@@ -107,16 +87,16 @@ func newBucketList(g *global) *cobra.Command {
 		Example: "  dfs s3 bucket list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := g.buckets(cmd.Context())
+			all, err := g.Buckets(cmd.Context())
 			if err != nil {
 				return err
 			}
-			views, t := []bucketView{}, table{columns: []string{"NAME", "FOLDER", "OWNER", "MADE"}}
+			views, t := []bucketView{}, command.Table{Columns: []string{"NAME", "FOLDER", "OWNER", "MADE"}}
 			for _, b := range all {
 				v := bucketView{b.Name, string(b.Path), b.Owner.GetCred().GetUid(), b.Made}
-				views, t.rows = append(views, v), append(t.rows, []string{v.Name, v.Path, userText(v.Owner), time.Unix(v.Made, 0).Format(time.DateTime)})
+				views, t.Rows = append(views, v), append(t.Rows, []string{v.Name, v.Path, command.UserText(v.Owner), time.Unix(v.Made, 0).Format(time.DateTime)})
 			}
-			return g.emit(cmd, map[string]any{"schema": "dfs.s3.buckets/v1", "buckets": views}, t, nil)
+			return g.Emit(cmd, map[string]any{"schema": "dfs.s3.buckets/v1", "buckets": views}, t, nil)
 		},
 	}
 }
@@ -128,7 +108,7 @@ func newBucketRemove(g *global) *cobra.Command {
 		Example: "  dfs s3 bucket remove photos",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := g.buckets(cmd.Context())
+			all, err := g.Buckets(cmd.Context())
 			i := slices.IndexFunc(all, func(b *metapb.Bucket) bool { return b.Name == args[0] })
 			if err != nil || i < 0 {
 				return cmp.Or(err, fmt.Errorf("there is no bucket %q: see 'dfs s3 bucket list'", args[0]))
@@ -148,9 +128,9 @@ func (g *global) s3Folder(ctx context.Context, path string) (uint64, error) {
 	if path == "" { // a script's variable may be empty
 		return 0, cli.Usagef("the path is empty: name a folder, or / for all files")
 	}
-	_, err := mountOf(path)
+	_, err := command.MountOf(path)
 	if err != nil && !filepath.IsAbs(path) {
 		return 0, cli.Usagef("%s is on no dfs mount: begin with / for a path from the root of the file system", path)
 	}
-	return g.realFolder(ctx, path, err != nil)
+	return g.RealFolder(ctx, path, err != nil)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/meta"
@@ -115,7 +116,7 @@ func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (a
 		if err != nil || d < time.Second {
 			return nil, cli.Usagef("--for=%s: want a time, for example 30d", o.valid)
 		}
-		now, err := g.leaderTime(ctx)
+		now, err := g.LeaderTime(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +134,7 @@ func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (a
 			return nil, err
 		}
 	}
-	err = g.objects(ctx, o.path, func(ctx context.Context, c metapb.ObjectsClient) (err error) {
+	err = g.Objects(ctx, o.path, func(ctx context.Context, c metapb.ObjectsClient) (err error) {
 		added, err = c.AddAccessKey(ctx, k)
 		return err
 	})
@@ -155,7 +156,7 @@ func s3Variables(endpoint string, k *metapb.AccessKey) string {
 
 // endpoint returns the URL of the gateway that was heard of last; empty if none runs.
 func (g *global) endpoint(ctx context.Context, path string) (url string) {
-	_ = g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) error { // the key is of use without it
+	_ = g.Admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) error { // the key is of use without it
 		r, err := c.Status(ctx, &adminpb.StatusRequest{})
 		idle := int64(math.MaxInt64)
 		for _, s := range r.GetSessions() {
@@ -179,7 +180,7 @@ the secret again. The key sees the buckets within its folder, with the permissio
   dfs s3 key add reports --user 1200 --path /data --ro --for 30d`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if g.output == "name" {
+			if g.Output == "name" {
 				return cli.Usagef("-o name would lose the secret: leave it out, or use -o json")
 			}
 			k := randomKey(args[0])
@@ -189,11 +190,11 @@ the secret again. The key sees the buckets within its folder, with the permissio
 			}
 			v := viewOfKey(added)
 			v.Schema, v.Secret = "dfs.s3.key/v1", k.Secret
-			return g.emit(cmd, v, table{}, func(out io.Writer) {
+			return g.Emit(cmd, v, command.Table{}, func(out io.Writer) {
 				endpoint := g.endpoint(cmd.Context(), o.path)
 				fmt.Fprint(out, s3Variables(endpoint, k))
 				fmt.Fprintf(cmd.ErrOrStderr(), "the key %s acts as %s within %s. With these variables:\n  aws s3 ls\n"+
-					"  rclone config create dfs s3 provider=Other env_auth=true endpoint=$AWS_ENDPOINT_URL\n", v.Name, userText(v.UID), cli.Printable(v.Path))
+					"  rclone config create dfs s3 provider=Other env_auth=true endpoint=$AWS_ENDPOINT_URL\n", v.Name, command.UserText(v.UID), cli.Printable(v.Path))
 				if endpoint == "" {
 					fmt.Fprintln(cmd.ErrOrStderr(), "no gateway runs yet: run 'dfs setup s3', and set AWS_ENDPOINT_URL")
 				}
@@ -232,7 +233,7 @@ const secretFileMax = 1 << 20
 
 // readSecret reads the secret of a key: one line from a terminal, or else the whole input.
 func readSecret(cmd *cobra.Command, id string) (string, error) {
-	in, typed := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), secretFileMax+1)), isTerminal(os.Stdin)
+	in, typed := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), secretFileMax+1)), command.IsTerminal(os.Stdin)
 	if typed {
 		fmt.Fprint(cmd.ErrOrStderr(), "secret: ")
 	}
@@ -261,7 +262,7 @@ func readSecret(cmd *cobra.Command, id string) (string, error) {
 
 func (g *global) accessKeys(ctx context.Context) (all []*metapb.AccessKey, err error) {
 	for from, first := uint64(0), true; err == nil && (first || from != 0); first = false {
-		err = g.objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
+		err = g.Objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
 			page, err := c.AccessKeys(ctx, &metapb.RegistryPage{From: from})
 			if err == nil {
 				all, from = append(all, page.Keys...), page.Next
@@ -274,7 +275,7 @@ func (g *global) accessKeys(ctx context.Context) (all []*metapb.AccessKey, err e
 }
 
 func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
-	views, t := []keyView{}, table{columns: []string{"NAME", "ID", "USER", "FOLDER", "RIGHTS", "ENDS", "GROUPS", "UMASK"}, narrow: 6}
+	views, t := []keyView{}, command.Table{Columns: []string{"NAME", "ID", "USER", "FOLDER", "RIGHTS", "ENDS", "GROUPS", "UMASK"}, Narrow: 6}
 	for _, k := range all {
 		v, rights, ends := viewOfKey(k), "write", time.Unix(k.Ends, 0).Format(time.DateTime)
 		if v.ReadOnly {
@@ -289,9 +290,9 @@ func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
 			ends = "ended " + ends
 		}
 		groups := strings.Trim(fmt.Sprint(append([]uint32{v.GID}, v.Groups...)), "[]")
-		views, t.rows = append(views, v), append(t.rows, []string{v.Name, v.ID, userText(v.UID), v.Path, rights, ends, groups, fmt.Sprintf("%03o", k.Actor.GetUmask())})
+		views, t.Rows = append(views, v), append(t.Rows, []string{v.Name, v.ID, command.UserText(v.UID), v.Path, rights, ends, groups, fmt.Sprintf("%03o", k.Actor.GetUmask())})
 	}
-	return g.emit(cmd, map[string]any{"schema": "dfs.s3.keys/v1", "keys": views}, t, nil)
+	return g.Emit(cmd, map[string]any{"schema": "dfs.s3.keys/v1", "keys": views}, t, nil)
 }
 
 func newKeyList(g *global) *cobra.Command {
@@ -326,7 +327,7 @@ func newKeyRemove(g *global) *cobra.Command {
 			if err != nil || i < 0 {
 				return cmp.Or(err, fmt.Errorf("there is no key %q: see 'dfs s3 key list'", args[0]))
 			}
-			err = g.objects(cmd.Context(), "", func(ctx context.Context, c metapb.ObjectsClient) error {
+			err = g.Objects(cmd.Context(), "", func(ctx context.Context, c metapb.ObjectsClient) error {
 				_, err := c.RemoveAccessKey(ctx, all[i])
 				return err
 			})

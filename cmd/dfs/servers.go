@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
@@ -33,7 +34,7 @@ func newServers(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return g.emit(cmd, serversView{Schema: "dfs.servers/v1", Servers: status.Servers}, serverTable(status.Servers), nil)
+			return g.Emit(cmd, serversView{Schema: "dfs.servers/v1", Servers: status.Servers}, serverTable(status.Servers), nil)
 		},
 	}
 	return cli.Group(&cobra.Command{Use: "servers", Short: "Show and change the chunk servers"}, list, newServersDrain(g), newServersResume(g),
@@ -131,7 +132,7 @@ folders, or with its data after 'dfs servers resume'.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "plan: remove %s for good\n", args[0])
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			err := g.setServer(cmd.Context(), &adminpb.SetServerRequest{Name: args[0], Change: adminpb.SetServerRequest_REMOVE, Force: force})
@@ -157,7 +158,7 @@ zone. Remove OLD when the drain is over.`,
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s gets the share of %s, and all data of %s moves to other servers\n", args[1], args[0], args[0])
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			err := g.setServer(cmd.Context(), &adminpb.SetServerRequest{Name: args[0], Change: adminpb.SetServerRequest_REPLACE, Successor: args[1]})
@@ -240,7 +241,7 @@ you set stays; 0 goes back to the default. Data moves at once.`,
 
 // setServer changes a server. A refusal for safety has its own exit code.
 func (g *global) setServer(ctx context.Context, req *adminpb.SetServerRequest) error {
-	err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		_, err := c.SetServer(ctx, req)
 		return err
 	})
@@ -267,12 +268,12 @@ func newClients(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"SESSION", "HOST", "MOUNTPOINT", "IDLE", "OPEN", "VERSION"}, narrow: 5}
+			t := command.Table{Columns: []string{"SESSION", "HOST", "MOUNTPOINT", "IDLE", "OPEN", "VERSION"}, Narrow: 5}
 			for _, s := range status.Sessions {
 				idle := time.Duration(s.Idle * float64(time.Second)).Round(100 * time.Millisecond)
-				t.rows = append(t.rows, []string{s.ID, s.Host, s.Mountpoint, idle.String(), fmt.Sprint(s.Open), s.Version})
+				t.Rows = append(t.Rows, []string{s.ID, s.Host, s.Mountpoint, idle.String(), fmt.Sprint(s.Open), s.Version})
 			}
-			return g.emit(cmd, clientsView{Schema: "dfs.clients/v1", Sessions: status.Sessions}, t, nil)
+			return g.Emit(cmd, clientsView{Schema: "dfs.clients/v1", Sessions: status.Sessions}, t, nil)
 		},
 	}
 	return cli.Group(&cobra.Command{Use: "clients", Short: "Show and end the sessions of mounts and other clients"}, list, newClientsEvict(g))

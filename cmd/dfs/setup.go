@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs/auth"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/machine"
 	"dfs/internal/setup"
@@ -97,18 +98,18 @@ a disk or a mount.`,
 // link returns the way to the cluster for a step of the setup. Masters among the arguments replace those of the flag.
 func (g *global) link(masters ...string) *setup.Link {
 	if len(masters) > 0 {
-		g.masters = strings.Join(masters, ",")
+		g.Masters = strings.Join(masters, ",")
 	}
 	return &setup.Link{
-		Masters: g.masters, Timeout: g.timeout, Security: g.security,
+		Masters: g.Masters, Timeout: g.Timeout, Security: g.security,
 		Find: func(ctx context.Context) ([]string, *auth.Token, error) {
-			addrs, err := g.addresses(ctx, "")
-			return addrs, g.token, err
+			addrs, err := g.Addresses(ctx, "")
+			return addrs, g.Token, err
 		},
 		Call: func(ctx context.Context, masters string, keys *auth.Ring, fn func(context.Context, adminpb.AdminClient) error) error {
 			as := *g
-			as.masters, as.keys = masters, keys
-			return as.admin(ctx, "", fn)
+			as.Masters, as.Keys = masters, keys
+			return as.Admin(ctx, "", fn)
 		},
 	}
 }
@@ -149,7 +150,7 @@ Without --master, --chunk, --s3 or --mounts it takes all.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return l.Run(cmd.Context(), g.link(), cmd.OutOrStdout(), func(plan []string) error {
 				fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
-				return confirm(cmd, yes)
+				return command.Confirm(cmd, yes)
 			})
 		},
 	}

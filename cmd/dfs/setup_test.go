@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"dfs/auth"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 )
@@ -18,10 +19,10 @@ func TestCertificateEndsWithItsAuthority(t *testing.T) {
 
 func TestDoctorAsksOnlyWhatItMay(t *testing.T) {
 	as := func(role auth.Role) *global {
-		return &global{environment{used: auth.NewRing(&auth.Keys{Identity: auth.Identity{Role: role}})}}
+		return &global{command.Env{Used: auth.NewRing(&auth.Keys{Identity: auth.Identity{Role: role}})}}
 	}
 	status, list := adminpb.Admin_Status_FullMethodName, authpb.Auth_List_FullMethodName
-	if !as(auth.Mount).lacksRole(status) || !as(auth.Chunk).lacksRole(list) || as(auth.Chunk).lacksRole(status) || as(auth.Admin).lacksRole(list) || new(global).lacksRole(list) {
+	if !as(auth.Mount).LacksRole(status) || !as(auth.Chunk).LacksRole(list) || as(auth.Chunk).LacksRole(status) || as(auth.Admin).LacksRole(list) || new(global).LacksRole(list) {
 		t.Error("the roles differ from those that the masters want")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/internal/text"
@@ -194,7 +195,7 @@ func (g *global) status(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := g.emit(cmd, view, view.names(), func(w io.Writer) { view.print(w, g.output == "wide") }); err != nil {
+	if err := g.Emit(cmd, view, view.names(), func(w io.Writer) { view.print(w, g.Output == "wide") }); err != nil {
 		return err
 	}
 	if view.Health != "ok" {
@@ -224,7 +225,7 @@ func (g *global) watchStatus(cmd *cobra.Command) error {
 
 func (g *global) fetchStatus(ctx context.Context) (statusView, error) {
 	var reply *adminpb.StatusReply
-	err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		reply, err = c.Status(ctx, &adminpb.StatusRequest{})
 		return err
 	})
@@ -275,13 +276,13 @@ func untilText(unix int64) string {
 	return time.Unix(unix, 0).Format(time.RFC3339)
 }
 
-func (v *statusView) names() table {
-	t := table{columns: []string{"NAME"}}
+func (v *statusView) names() command.Table {
+	t := command.Table{Columns: []string{"NAME"}}
 	for _, m := range v.Masters {
-		t.rows = append(t.rows, []string{m.Name})
+		t.Rows = append(t.Rows, []string{m.Name})
 	}
 	for _, s := range v.Servers {
-		t.rows = append(t.rows, []string{s.Name})
+		t.Rows = append(t.Rows, []string{s.Name})
 	}
 	return t
 }
@@ -296,21 +297,21 @@ func (v *statusView) print(w io.Writer, wide bool) {
 		}
 	}
 	for _, m := range v.Mutes {
-		fmt.Fprintf(w, "  muted     %s until %s: it hides %s\n", m.Code, m.Until, count(len(m.Reasons), "reason"))
+		fmt.Fprintf(w, "  muted     %s until %s: it hides %s\n", m.Code, m.Until, command.Count(len(m.Reasons), "reason"))
 	}
 	fmt.Fprintf(w, "leader    %s, term %d, map epoch %d\n", cli.Printable(v.Leader), v.Term, v.Epoch)
 	v.Capacity.print(w)
-	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", count(int(v.Inodes), "inode"), count(int(v.Chunks), "chunk"), count(int(v.Orphans), "orphan"), count(len(v.Sessions), "session"))
+	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", command.Count(int(v.Inodes), "inode"), command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Orphans), "orphan"), command.Count(len(v.Sessions), "session"))
 	if b := v.Backlog; b != (backlogView{}) {
-		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", count(int(b.Files), "removed file"), count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
+		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", command.Count(int(b.Files), "removed file"), command.Count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
 	}
 	for _, g := range v.Groups {
 		fmt.Fprintf(w, "groups    %s: %s\n", g.Policy, g.text())
 	}
 	fmt.Fprintln(w)
-	masterTable(v.Masters).print(w, wide)
+	masterTable(v.Masters).Print(w, wide)
 	fmt.Fprintln(w)
-	serverTable(v.Servers).print(w, wide)
+	serverTable(v.Servers).Print(w, wide)
 }
 
 func (g *groupView) text() string {
@@ -333,10 +334,10 @@ func aliveText(alive bool) string {
 	return "no"
 }
 
-func masterTable(masters []masterView) table {
-	t := table{columns: []string{"MASTER", "ROLE", "ALIVE", "ADDRESS", "APPLIED", "ID", "VERSION"}, narrow: 5}
+func masterTable(masters []masterView) command.Table {
+	t := command.Table{Columns: []string{"MASTER", "ROLE", "ALIVE", "ADDRESS", "APPLIED", "ID", "VERSION"}, Narrow: 5}
 	for _, m := range masters {
-		t.rows = append(t.rows, []string{m.Name, m.Role, aliveText(m.Alive), m.Addr, fmt.Sprint(m.Applied), m.ID, m.Version})
+		t.Rows = append(t.Rows, []string{m.Name, m.Role, aliveText(m.Alive), m.Addr, fmt.Sprint(m.Applied), m.ID, m.Version})
 	}
 	return t
 }
@@ -349,10 +350,10 @@ func (s *serverView) weightText() string {
 	return fmt.Sprintf("%d of %d", s.Weight, s.Default)
 }
 
-func serverTable(servers []serverView) table {
-	t := table{columns: []string{"SERVER", "STATE", "ALIVE", "ADDRESS", "USED", "FREE", "GROUPS", "HOST", "ZONE", "WEIGHT", "ID", "VERSION"}, narrow: 7}
+func serverTable(servers []serverView) command.Table {
+	t := command.Table{Columns: []string{"SERVER", "STATE", "ALIVE", "ADDRESS", "USED", "FREE", "GROUPS", "HOST", "ZONE", "WEIGHT", "ID", "VERSION"}, Narrow: 7}
 	for _, s := range servers {
-		t.rows = append(t.rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
+		t.Rows = append(t.Rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
 			s.Host, s.Zone, s.weightText(), s.ID, s.Version})
 	}
 	return t

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/disk"
 	"dfs/internal/setup"
@@ -53,7 +54,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 				return nil
 			}
 			printRecovery(cmd.ErrOrStderr(), s, keep)
-			if names := setup.Answering(cmd.Context(), s.Others, min(g.timeout, 3*time.Second)); len(names) > 0 {
+			if names := setup.Answering(cmd.Context(), s.Others, min(g.Timeout, 3*time.Second)); len(names) > 0 {
 				return cli.Refusedf("a program still answers at the address of %s: if a majority of the masters is left, start them; else stop it first", strings.Join(names, ", "))
 			}
 			if dryRun {
@@ -62,7 +63,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 			if s.Unfit != "" && !renumber {
 				return cli.Refusedf("this folder is outdated or damaged: recover another master; only if none is left, add --renumber")
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			saved, err := s.Recover(keep, cli.Version())
@@ -88,7 +89,7 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 		others = append(others, cli.Printable(m.Name))
 	}
 	fmt.Fprintf(w, "plan: make %s the only master of cluster %v\n", cli.Printable(s.Name), s.Cluster)
-	fmt.Fprintf(w, "  it has      %s; its log ends in term %d with entry %d, and its last change is of %s\n", count(int(s.Inodes), "inode"), s.Change.Term, s.Change.Index, s.Time.Format(time.RFC3339))
+	fmt.Fprintf(w, "  it has      %s; its log ends in term %d with entry %d, and its last change is of %s\n", command.Count(int(s.Inodes), "inode"), s.Change.Term, s.Change.Index, s.Time.Format(time.RFC3339))
 	if s.Unfit != "" {
 		fmt.Fprintf(w, "  WARNING     %s; prefer any other master\n", cli.Printable(s.Unfit))
 	} else if s.Unchecked {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
@@ -127,11 +128,11 @@ func (t *top) show(ctx context.Context, cmd *cobra.Command, g *global, span time
 	t.take()
 	for wait.For(ctx, cmp.Or(span, topEvery)) {
 		v := t.take()
-		err := g.emit(cmd, v, v.table(), func(w io.Writer) {
-			if span == 0 && isTerminal(os.Stdout) {
+		err := g.Emit(cmd, v, v.table(), func(w io.Writer) {
+			if span == 0 && command.IsTerminal(os.Stdout) {
 				fmt.Fprint(cli.Raw(w), clearScreen)
 			}
-			v.table().print(w, true)
+			v.table().Print(w, true)
 			if len(v.Rows) == 0 {
 				fmt.Fprintln(w, "no mount has had work")
 			}
@@ -220,15 +221,15 @@ func (r topRow) weight(order string) float64 {
 	return r.Busy
 }
 
-func (v topView) table() table {
-	t := table{columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S", "FETCHED/S", "DISK-CACHE/S"}}
+func (v topView) table() command.Table {
+	t := command.Table{Columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S", "FETCHED/S", "DISK-CACHE/S"}}
 	each := func(n uint64) float64 { return float64(n) / v.Seconds }
 	for _, r := range v.Rows {
 		latency := "-"
 		if r.Operations > 0 {
 			latency = text.Duration(time.Duration(r.Busy / float64(r.Operations) * 1e9))
 		}
-		t.rows = append(t.rows, []string{
+		t.Rows = append(t.Rows, []string{
 			r.Name, text.Number(100*r.Busy/v.Seconds) + " %", text.Number(each(r.Operations)), latency,
 			text.Bytes(uint64(each(r.Read))), text.Bytes(uint64(each(r.Written))), text.Number(each(r.Recalls)),
 			text.Bytes(uint64(each(r.Fetched))), text.Bytes(uint64(each(r.FromDisk))),

@@ -67,8 +67,8 @@ A "recall" is a lease that the client has returned for another one.
   dfs trace web-1 --slower 100ms`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if g.output == "yaml" || g.output == "name" {
-				return cli.Usagef("--output=%s: want table or json", g.output)
+			if g.Output == "yaml" || g.Output == "name" {
+				return cli.Usagef("--output=%s: want table or json", g.Output)
 			}
 			req, err := s.request(cmd.Context(), g, args)
 			if err != nil {
@@ -82,14 +82,14 @@ A "recall" is a lease that the client has returned for another one.
 				if s.span > 0 {
 					time.AfterFunc(s.span, cancel)
 				}
-				if g.output != "json" {
+				if g.Output != "json" {
 					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "KERNEL", "CLIENT", "LEADER", "CHUNKS", "DISK", "RESULT", "BYTES", "ON", "BY", "PATH")
 				}
 			})
 			batches, printed := make(chan []operationView), make(chan error, 1)
 			go func() { // ends when batches is closed
 				defer cancel()
-				printed <- mergeByTime(batches, func(v operationView) error { return v.print(out, g.output == "json") })
+				printed <- mergeByTime(batches, func(v operationView) error { return v.print(out, g.Output == "json") })
 			}()
 			err = g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
 				begin()

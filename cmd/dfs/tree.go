@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/meta"
@@ -72,7 +73,7 @@ this command ends. "dfs jobs" lists and cancels it.`,
 			return o.run(wait)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&wait, "wait", true, "wait until the copy is whole; with --wait=false, only until its moment is fixed")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be copied")
 	return cmd
@@ -103,13 +104,13 @@ Exit code 1 with --wait: some files could not be removed.`,
 					return err
 				}
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			return o.run(wait)
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not count, and do not ask")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the tree is freed")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
@@ -142,11 +143,11 @@ func (g *global) treeOrder(cmd *cobra.Command, kind adminpb.TreeJobRequest_Kind,
 	} else if o.subject, err = treePath(subject); err != nil {
 		return nil, err
 	}
-	from, err := mountOf(o.subject)
+	from, err := command.MountOf(o.subject)
 	if err != nil {
 		return nil, err
 	}
-	to, err := mountAt(o.folder, path)
+	to, err := command.MountAt(o.folder, path)
 	switch {
 	case kind == adminpb.TreeJobRequest_REMOVE && from.Point == o.subject:
 		return nil, cli.Refusedf("%s is a mountpoint: name what is in it", cli.Printable(path))
@@ -197,7 +198,7 @@ func treePath(path string) (string, error) {
 func (o *treeOrder) send(dryRun bool) (reply *adminpb.TreeJobReply, err error) {
 	o.req.DryRun, reply = dryRun, &adminpb.TreeJobReply{}
 	if o.fromRoot {
-		err = o.g.admin(o.cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		err = o.g.Admin(o.cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 			reply, err = c.StartTreeJob(ctx, o.req)
 			return err
 		})
@@ -212,7 +213,7 @@ func (o *treeOrder) send(dryRun bool) (reply *adminpb.TreeJobReply, err error) {
 	case retriable(err) && !dryRun:
 		return nil, fmt.Errorf("%w; 'dfs jobs list' shows whether the job has started", err)
 	case err != nil:
-		return nil, byMount(what, err)
+		return nil, command.ByMount(what, err)
 	case reply.Refusal != "":
 		return nil, cli.Refusedf("%s: %s", what, reply.Refusal)
 	case errno == dfs.EINVAL:
@@ -225,7 +226,7 @@ func (o *treeOrder) send(dryRun bool) (reply *adminpb.TreeJobReply, err error) {
 	return reply, nil
 }
 
-// byMount sends the request as dfs.XattrOrder says.
+// command.ByMount sends the request as dfs.XattrOrder says.
 func (o *treeOrder) byMount(reply *adminpb.TreeJobReply) error {
 	question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_TreeJob{TreeJob: o.req}})
 	if err != nil {
@@ -235,7 +236,7 @@ func (o *treeOrder) byMount(reply *adminpb.TreeJobReply) error {
 	if o.req.Kind == adminpb.TreeJobRequest_REMOVE {
 		second = o.folder
 	}
-	value, err := onMount(o.cmd.Context(), &o.g.environment, o.folder, func() ([]byte, error) {
+	value, err := command.OnMount(o.cmd.Context(), &o.g.Env, o.folder, func() ([]byte, error) {
 		buf := make([]byte, dfs.XattrMax)
 		for forgotten := 0; ; {
 			n, err := 0, unix.Lsetxattr(o.folder, name, question, 0)
@@ -251,7 +252,7 @@ func (o *treeOrder) byMount(reply *adminpb.TreeJobReply) error {
 	})
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
-		return errNotByMount
+		return command.ErrNotByMount
 	case err != nil:
 		return fmt.Errorf("%s: %w", o.view.Path, err)
 	}
@@ -277,9 +278,9 @@ func (o *treeOrder) plan(verb string, final bool) error {
 	fmt.Fprintf(hints, "plan: %s %s: %d files and folders with %s\n", verb, cli.Printable(o.subject), o.view.Files, text.Bytes(o.view.Bytes))
 	switch {
 	case o.req.Kind == adminpb.TreeJobRequest_CLONE && u.Closed > 0:
-		return fmt.Errorf("%s: you may not list %s in it: %w", o.subject, count(int(u.Closed), "folder"), dfs.EACCES)
+		return fmt.Errorf("%s: you may not list %s in it: %w", o.subject, command.Count(int(u.Closed), "folder"), dfs.EACCES)
 	case o.req.Kind == adminpb.TreeJobRequest_REMOVE && u.Closed+u.Fixed > 0:
-		fmt.Fprintf(hints, "you may not remove %s and not list %s in it: the rest comes back\n", count(int(u.Fixed), "name"), count(int(u.Closed), "folder"))
+		fmt.Fprintf(hints, "you may not remove %s and not list %s in it: the rest comes back\n", command.Count(int(u.Fixed), "name"), command.Count(int(u.Closed), "folder"))
 	}
 	if !final {
 		return nil
@@ -288,7 +289,7 @@ func (o *treeOrder) plan(verb string, final bool) error {
 }
 
 func (o *treeOrder) emit(result string) error {
-	return o.g.emit(o.cmd, o.view, table{rows: [][]string{{o.view.Job}}}, func(w io.Writer) { fmt.Fprint(w, result) })
+	return o.g.Emit(o.cmd, o.view, command.Table{Rows: [][]string{{o.view.Job}}}, func(w io.Writer) { fmt.Fprint(w, result) })
 }
 
 // run starts the job, and reports how it goes.
@@ -305,9 +306,9 @@ func (o *treeOrder) run(wait bool) error {
 	o.view.Job, o.view.State, o.view.Files, o.view.Error = j.Id, j.State, j.Done, j.Error
 	switch {
 	case j.State == meta.JobDone.String() && clone:
-		return o.emit(fmt.Sprintf("cloned %s: %s\n", path, count(int(j.Done), "file")))
+		return o.emit(fmt.Sprintf("cloned %s: %s\n", path, command.Count(int(j.Done), "file")))
 	case j.State == meta.JobDone.String():
-		return o.emit(fmt.Sprintf("removed %s: %s\n", path, count(int(j.Done), "name")))
+		return o.emit(fmt.Sprintf("removed %s: %s\n", path, command.Count(int(j.Done), "name")))
 	case jobEnded(j):
 		return errors.Join(o.emit(""), fmt.Errorf("%s: job %s, %s: %s", o.view.Path, j.Id, j.State, j.Text))
 	case clone:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 )
 
@@ -23,7 +24,7 @@ func newVersion(g *global) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := versionView{Schema: "dfs.version/v1", Version: cli.Version(), Go: runtime.Version()}
-			return g.emit(cmd, v, table{columns: []string{"VERSION", "GO"}, rows: [][]string{{v.Version, v.Go}}}, nil)
+			return g.Emit(cmd, v, command.Table{Columns: []string{"VERSION", "GO"}, Rows: [][]string{{v.Version, v.Go}}}, nil)
 		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/proto/volumepb"
@@ -58,7 +59,7 @@ A folder that a PersistentVolume names is listed while a pod uses it: 'dfs quota
 			if err != nil {
 				return err
 			}
-			if err := g.emit(cmd, v, v.table(), nil); err != nil {
+			if err := g.Emit(cmd, v, v.table(), nil); err != nil {
 				return err
 			}
 			for _, x := range v.Volumes {
@@ -83,10 +84,10 @@ The event FolderHasOwner on the pod of the refused controller has both names.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "All pods of %q lose access to their volumes.\n", args[0])
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
-			err := g.leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
+			err := g.Leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
 				_, err := volumepb.NewVolumesClient(conn).Own(ctx, &volumepb.OwnRequest{Former: args[0], Owner: args[1]})
 				return err
 			})
@@ -119,10 +120,10 @@ The masters refuse while a node uses it. They do not ask Kubernetes: look at 'ku
 			}
 			x := found[0]
 			fmt.Fprintf(cmd.ErrOrStderr(), "This removes the volume of the claim %q for good, with %s.\n", x.Claim, text.Bytes(x.Bytes))
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
-			err = g.leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
+			err = g.Leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
 				_, err := volumepb.NewVolumesClient(conn).DeleteVolume(ctx, &volumepb.DeleteVolumeRequest{Id: x.ID})
 				return err
 			})
@@ -137,7 +138,7 @@ The masters refuse while a node uses it. They do not ask Kubernetes: look at 'ku
 }
 
 func (g *global) volumes(ctx context.Context) (v volumesView, err error) {
-	err = g.leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = g.Leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		v, err = fetchVolumes(ctx, volumepb.NewVolumesClient(conn))
 		return err
 	})
@@ -202,8 +203,8 @@ func viewOfVolume(x *volumepb.Volume) volumeView {
 	return v
 }
 
-func (v volumesView) table() table {
-	t := table{columns: []string{"VOLUME", "CLAIM", "STATE", "USED", "LIMIT", "NODES", "PODS", "FILES", "PATH", "ID"}, narrow: 7}
+func (v volumesView) table() command.Table {
+	t := command.Table{Columns: []string{"VOLUME", "CLAIM", "STATE", "USED", "LIMIT", "NODES", "PODS", "FILES", "PATH", "ID"}, Narrow: 7}
 	for _, x := range v.Volumes {
 		var nodes, pods []string
 		for _, a := range x.Nodes {
@@ -215,7 +216,7 @@ func (v volumesView) table() table {
 				limit = text.Bytes(x.BytesMax)
 			}
 		}
-		t.rows = append(t.rows, []string{x.Name, cmp.Or(x.Claim, "-"), x.State, used, limit, fewOf(nodes), fewOf(pods), files, cmp.Or(x.Path, "-"), x.ID})
+		t.Rows = append(t.Rows, []string{x.Name, cmp.Or(x.Claim, "-"), x.State, used, limit, fewOf(nodes), fewOf(pods), files, cmp.Or(x.Path, "-"), x.ID})
 	}
 	return t
 }

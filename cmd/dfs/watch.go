@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/machine"
 	"dfs/proto/adminpb"
@@ -27,7 +28,7 @@ type subject struct {
 }
 
 func (s *subject) register(cmd *cobra.Command) {
-	rootFlag(cmd, &s.fromRoot)
+	command.RootFlag(cmd, &s.fromRoot)
 	cmd.Flags().DurationVar(&s.span, "for", 0, "end after this time (default: at Ctrl-C)")
 }
 
@@ -56,7 +57,7 @@ func (s *subject) request(ctx context.Context, g *global, args []string) (req *a
 	}
 	arg := args[0]
 	if !s.fromRoot && !strings.HasPrefix(arg, "/") && !strings.HasPrefix(arg, ".") {
-		err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 			st, err := c.Status(ctx, &adminpb.StatusRequest{})
 			for _, x := range st.GetSessions() {
 				if name := strings.TrimSpace(arg); name == dfs.SessionID(x.Id).String() || strings.EqualFold(name, x.Host) || strings.TrimSuffix(name, "/") == clientText(x) ||
@@ -73,14 +74,14 @@ func (s *subject) request(ctx context.Context, g *global, args []string) (req *a
 			return nil, fmt.Errorf("%s is no client of 'dfs clients list', and no file here", arg)
 		}
 	}
-	req.Target, err = g.place(ctx, arg, s.fromRoot)
+	req.Target, err = g.Place(ctx, arg, s.fromRoot)
 	return req, err
 }
 
 // watchActivity calls fn for each report, also over a change of the leader. It ends with ctx, without an error.
 func (g *global) watchActivity(ctx context.Context, req *adminpb.WatchRequest, fn func(*adminpb.WatchReply) error) error {
 	var failed error
-	err := g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err := g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		stream, err := c.Watch(ctx, req)
 		for err == nil && failed == nil {
 			var reply *adminpb.WatchReply
@@ -110,7 +111,7 @@ func (names userNames) of(uid *uint32) string {
 		clear(names)
 	}
 	if _, known := names[*uid]; !known {
-		names[*uid] = userText(*uid)
+		names[*uid] = command.UserText(*uid)
 	}
 	return names[*uid]
 }

@@ -7,12 +7,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"dfs/cmd/dfs/internal/command"
 )
 
 // confirmLevel warns if a command is about to raise the format level, because that ends the way back to an older
 // version. It asks only on a terminal, so that scripts keep working. path may lead to the cluster.
 func (g *global) confirmLevel(cmd *cobra.Command, path string, needs int) error {
-	v, err := g.fetchConfigAt(cmd.Context(), path, "format-level")
+	v, err := g.FetchConfigAt(cmd.Context(), path, "format-level")
 	if err != nil {
 		return nil // the command itself says what is wrong
 	}
@@ -22,8 +24,8 @@ func (g *global) confirmLevel(cmd *cobra.Command, path string, needs int) error 
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "warning: this raises the format level from %d to %d. Masters of versions without that level can never run in this cluster again\n", has, needs)
 	yes, _ := cmd.Flags().GetBool("yes")
-	_, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS) // isTerminal takes /dev/null for one
-	return confirm(cmd, yes || noTerminal != nil)
+	_, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS) // command.IsTerminal takes /dev/null for one
+	return command.Confirm(cmd, yes || noTerminal != nil)
 }
 
 // levelFlag adds the flag of confirmLevel to a command.

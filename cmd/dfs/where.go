@@ -1,21 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
-	"dfs/proto/adminpb"
 )
 
 // whereView is the schema of `dfs where -o json`.
@@ -48,9 +45,6 @@ type fragmentView struct {
 	State  string `json:"state"` // ok, missing, down, hole
 }
 
-// whereMax is how many extents one request asks for.
-const whereMax = 1000
-
 func newWhere(g *global) *cobra.Command {
 	var fromRoot bool
 	var off uint64
@@ -68,10 +62,10 @@ certificate nor --masters, if the user may read the file.`,
 			if err != nil {
 				return err
 			}
-			return g.emit(cmd, view, view.table(), func(w io.Writer) { view.print(w, g.output == "wide") })
+			return g.Emit(cmd, view, view.table(), func(w io.Writer) { view.print(w, g.Output == "wide") })
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().Uint64Var(&off, "offset", 0, "first byte of the file to look at")
 	cli.Reads(cmd.Flags(), "offset", func(text string) (string, error) {
 		if _, err := strconv.ParseUint(text, 0, 64); err == nil {
@@ -80,17 +74,17 @@ certificate nor --masters, if the user may read the file.`,
 		n, err := input.Size(text)
 		return strconv.FormatInt(n, 10), err
 	})
-	cmd.Flags().Uint32Var(&limit, "limit", whereMax, "most extents to list")
+	cmd.Flags().Uint32Var(&limit, "limit", command.WhereMax, "most extents to list")
 	return cmd
 }
 
 func (g *global) fetchWhere(ctx context.Context, path string, fromRoot bool, off uint64, limit uint32) (*whereView, error) {
-	reply, err := g.askWhere(ctx, path, fromRoot, off, min(limit, whereMax))
+	reply, err := g.AskWhere(ctx, path, fromRoot, off, min(limit, command.WhereMax))
 	if err != nil {
 		return nil, err
 	}
 	v := &whereView{
-		Schema: "dfs.where/v1", Path: path, Exact: cli.Bytes(path), Ino: reply.Ino, Type: typeText(reply.Mode), Size: reply.Size,
+		Schema: "dfs.where/v1", Path: path, Exact: cli.Bytes(path), Ino: reply.Ino, Type: command.TypeText(reply.Mode), Size: reply.Size,
 		Policy: dfs.Layout(reply.Layout).String(), Epoch: reply.Epoch, Extents: []extentView{}, More: reply.More,
 	}
 	for _, e := range reply.Extents {
@@ -103,72 +97,8 @@ func (g *global) fetchWhere(ctx context.Context, path string, fromRoot bool, off
 	return v, nil
 }
 
-// askWhere asks through the mount that the path is on. If that does not work, it asks the masters itself.
-func (g *environment) askWhere(ctx context.Context, path string, fromRoot bool, off uint64, limit uint32) (*adminpb.WhereReply, error) {
-	byMount := errNotByMount
-	if !fromRoot {
-		var reply *adminpb.WhereReply
-		if reply, byMount = g.whereByMount(ctx, path, off, limit); byMount == nil {
-			return reply, nil
-		}
-		if !errors.Is(byMount, errNotByMount) && !errors.Is(byMount, unix.EACCES) {
-			return nil, byMount
-		}
-	}
-	t, err := g.resolve(ctx, path, fromRoot)
-	if err != nil {
-		return nil, err
-	}
-	var reply *adminpb.WhereReply
-	err = g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Where(ctx, &adminpb.WhereRequest{Path: t.path, Ino: uint64(t.ino), Off: off, Limit: limit})
-		return err
-	})
-	switch {
-	case notAllowed(err) && !errors.Is(byMount, errNotByMount):
-		return nil, byMount
-	case err == nil && reply.Errno != 0:
-		err = fmt.Errorf("%s: %w", path, dfs.Errno(reply.Errno))
-	}
-	return reply, err
-}
-
-// whereByMount asks for some extents at a time, as many as a mount can return.
-func (g *environment) whereByMount(ctx context.Context, path string, off uint64, limit uint32) (*adminpb.WhereReply, error) {
-	var all *adminpb.WhereReply
-	for limit = cmp.Or(limit, whereMax); ; {
-		reply := &adminpb.WhereReply{}
-		question := &adminpb.Question{About: &adminpb.Question_Where{Where: &adminpb.WhereRequest{Off: off, Limit: limit}}}
-		if err := g.ask(ctx, path, question, reply); err != nil {
-			return nil, err
-		}
-		n := len(reply.Extents)
-		if all == nil {
-			all = reply
-		} else {
-			all.Extents, all.More = append(all.Extents, reply.Extents...), reply.More
-		}
-		if !reply.More || n == 0 || uint32(n) >= limit {
-			return all, nil
-		}
-		off, limit = reply.Extents[n-1].Off+uint64(reply.Extents[n-1].Len), limit-uint32(n)
-	}
-}
-
-func typeText(mode uint32) string {
-	switch mode & dfs.TypeMask {
-	case dfs.TypeDir:
-		return "folder"
-	case dfs.TypeFile:
-		return "file"
-	case dfs.TypeLink:
-		return "symlink"
-	}
-	return "special"
-}
-
-func (v *whereView) table() table {
-	t := table{columns: []string{"CHUNK", "OFFSET", "LENGTH", "SERVERS", "GROUP", "RECORD", "SEALED"}, narrow: 4}
+func (v *whereView) table() command.Table {
+	t := command.Table{Columns: []string{"CHUNK", "OFFSET", "LENGTH", "SERVERS", "GROUP", "RECORD", "SEALED"}, Narrow: 4}
 	for _, e := range v.Extents {
 		servers := ""
 		for i, f := range e.Fragments {
@@ -184,7 +114,7 @@ func (v *whereView) table() table {
 				servers += "(" + f.State + ")"
 			}
 		}
-		t.rows = append(t.rows, []string{e.Chunk, fmt.Sprint(e.Off), fmt.Sprint(e.Len), servers, e.Group, fmt.Sprint(e.Record), fmt.Sprint(e.Sealed)})
+		t.Rows = append(t.Rows, []string{e.Chunk, fmt.Sprint(e.Off), fmt.Sprint(e.Len), servers, e.Group, fmt.Sprint(e.Record), fmt.Sprint(e.Sealed)})
 	}
 	return t
 }
@@ -192,7 +122,7 @@ func (v *whereView) table() table {
 func (v *whereView) print(w io.Writer, wide bool) {
 	fmt.Fprintf(w, "%s: %s, inode %d, %s, policy %s, map epoch %d\n", cli.Printable(v.Path), v.Type, v.Ino, text.Bytes(v.Size), v.Policy, v.Epoch)
 	if len(v.Extents) > 0 {
-		v.table().print(w, wide)
+		v.table().Print(w, wide)
 	}
 	if v.More && len(v.Extents) > 0 {
 		last := v.Extents[len(v.Extents)-1]

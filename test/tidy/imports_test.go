@@ -114,7 +114,7 @@ var table = []row{
 	{"fuse/internal/device", ". internal/receipt internal/wait rpc"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
 	{"fuse", ". fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
-	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
+	{"cmd/*", ". cmd/dfs/internal/* object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
 // importers has, for each dependency, the only packages that may import it.
@@ -125,12 +125,12 @@ var importers = map[string]string{
 	"go.etcd.io/raft":                        "meta/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
 	"github.com/hanwen/go-fuse":              "fuse fuse/internal/device",
-	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc internal/throttle meta/lease internal/reach meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/witness meta/repair meta/server chunk/server client client/append client/internal/session client/internal/queue client/internal/locks cmd/dfs proto/* meta/check meta/refill meta/scrub meta/volumes internal/adminclient",
+	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc internal/throttle meta/lease internal/reach meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/witness meta/repair meta/server chunk/server client client/append client/internal/session client/internal/queue client/internal/locks cmd/dfs cmd/dfs/internal/* proto/* meta/check meta/refill meta/scrub meta/volumes internal/adminclient",
 	"github.com/prometheus":                  "s3/gateway internal/admin internal/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",
 	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects client/internal/queue s3/gateway meta/history meta/trees meta/certs meta/masterdir meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
-	"go.yaml.in/yaml":                        "cmd/dfs",
+	"go.yaml.in/yaml":                        "cmd/dfs/internal/command",
 	"golang.org/x/sync":                      "s3/gateway rpc meta/volumes meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
 	"golang.org/x/time":                      "internal/pace",
 	"golang.org/x/net":                       "internal/page s3/gateway",

@@ -15,7 +15,7 @@ const linesMax = 7_000
 var largePackages = map[string]int{
 	"meta":        15_000,
 	"client":      11_400,
-	"cmd/dfs":     13_200,
+	"cmd/dfs":     9_500,
 	"meta/server": 9_500,
 	"fuse":        7_400,
 }

@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
@@ -21,8 +22,8 @@ type linkedFiles interface {
 	GetLinkedPaths() [][]byte
 }
 
-// noteLinked names the first of them, and says what follows for each.
-func noteLinked(w io.Writer, folder string, files linkedFiles, effect string) {
+// NoteLinked names the first of them, and says what follows for each.
+func NoteLinked(w io.Writer, folder string, files linkedFiles, effect string) {
 	if files.GetLinked() == 0 {
 		return
 	}
@@ -42,16 +43,16 @@ func (g *verbs) checkLinked(cmd *cobra.Command, folder uint64, path string) erro
 		return nil
 	}
 	var reply *adminpb.SnapshotsReply
-	err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		reply, err = c.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: folder}, Linked: true})
 		return err
 	})
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot look for hard links that leave %s: %v\n", cli.Printable(path), err)
 	}
-	noteLinked(cmd.ErrOrStderr(), path, reply, "Each has the history of one side only, so snapshots of the other side may lack it")
+	NoteLinked(cmd.ErrOrStderr(), path, reply, "Each has the history of one side only, so snapshots of the other side may lack it")
 	if n := reply.GetLacking(); n > 0 {
-		return fmt.Errorf("the snapshot exists, but lacks %s with a hard link into another folder", count(int(n), "file"))
+		return fmt.Errorf("the snapshot exists, but lacks %s with a hard link into another folder", command.Count(int(n), "file"))
 	}
 	return nil
 }

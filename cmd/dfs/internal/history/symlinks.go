@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"fmt"
@@ -9,20 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
 
-// A path on a mount leads through the symlinks of today, which any user may have put in the place of a folder.
-
-// leadsInto reports whether a path means the folder behind its last name, as "current/" does for a symlink.
-func leadsInto(path string) bool {
-	return strings.HasSuffix(path, "/") || strings.HasSuffix("/"+path, "/.")
-}
-
 // symlinksOn returns the symlinks of a mount of dfs that are on the way to a path, without the path itself.
 func symlinksOn(path string) (links []string) {
-	if leadsInto(path) {
+	if command.LeadsInto(path) {
 		path += "/x"
 	}
 	path, err := filepath.Abs(path)
@@ -37,7 +31,7 @@ func symlinksOn(path string) (links []string) {
 			break
 		}
 		if real != next {
-			if _, err := mountAt(at, at); err == nil {
+			if _, err := command.MountAt(at, at); err == nil {
 				links = append(links, next)
 			}
 		}
@@ -61,7 +55,7 @@ func noteSymlink(w io.Writer, path string, fromRoot bool) (links []string) {
 // refuseNewSymlink fails if a symlink would lead a restore away from what the snapshot has at that path.
 func (g *verbs) refuseNewSymlink(cmd *cobra.Command, path string, fromRoot bool, from *adminpb.Snapshot) error {
 	for _, link := range noteSymlink(cmd.ErrOrStderr(), path, fromRoot) {
-		target, err := g.place(cmd.Context(), link, false)
+		target, err := g.Place(cmd.Context(), link, false)
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/proto/adminpb"
 )
@@ -34,7 +35,7 @@ type differenceView struct {
 
 // differences lists what has changed below a target, by path.
 func (g *verbs) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, plan *adminpb.DiffReply, err error) {
-	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err = g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		list, plan = []differenceView{}, &adminpb.DiffReply{}
 		stream, err := c.Diff(ctx, req)
 		for err == nil {
@@ -44,7 +45,7 @@ func (g *verbs) differences(ctx context.Context, path string, req *adminpb.DiffR
 			plan.NewReaders = append(plan.NewReaders, reply.GetNewReaders()...)
 			for _, d := range reply.GetDifferences() {
 				full := filepath.Join(path, string(d.Path))
-				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, typeText(d.Mode)})
+				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, command.TypeText(d.Mode)})
 			}
 		}
 		return unlessEOF(err)
@@ -66,7 +67,7 @@ func unlessEOF(err error) error {
 // past finds the target of a path, and snapshots by names or times: one for the beginning of a day, and one for its end. An
 // empty text gets nil.
 func (g *verbs) past(ctx context.Context, path string, fromRoot bool, since, until string) (*adminpb.Target, []*adminpb.Snapshot, error) {
-	target, err := g.place(ctx, path, fromRoot)
+	target, err := g.Place(ctx, path, fromRoot)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -94,12 +95,12 @@ func (g *verbs) refuseLeftOut(ctx context.Context, path string, fromRoot bool, w
 	at, point := filepath.Join("/", path), "/"
 	if !fromRoot && err == nil {
 		var rest string
-		at, rest, err = g.deepest(ctx, path)
-		at, point = filepath.Join(at, rest), g.mount.Point
+		at, rest, err = g.Deepest(ctx, path)
+		at, point = filepath.Join(at, rest), g.Mount.Point
 	}
 	for at = filepath.Dir(at); err == nil && len(at) > len(point) && !slices.ContainsFunc(above, named); at = filepath.Dir(at) {
 		var target *adminpb.Target
-		if target, err = g.place(ctx, at, fromRoot); err == nil {
+		if target, err = g.Place(ctx, at, fromRoot); err == nil {
 			above, err = g.snapshotsFor(ctx, target)
 		}
 	}
@@ -133,16 +134,16 @@ func newSnapshotDiff(g *verbs) *cobra.Command {
 				return err
 			}
 			printNotes(cmd, rest)
-			t := table{columns: []string{"PATH", "CHANGE", "TYPE"}}
+			t := command.Table{Columns: []string{"PATH", "CHANGE", "TYPE"}}
 			for _, d := range v.Differences {
-				t.rows = append(t.rows, []string{d.Path, d.Kind, d.Type})
+				t.Rows = append(t.Rows, []string{d.Path, d.Kind, d.Type})
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 	cmd.Flags().StringVar(&since, "since", "", "name of a snapshot, or a time")
 	cmd.Flags().StringVar(&until, "until", "", "a later snapshot or time (default: now)")
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -177,7 +178,7 @@ back, the command says which and fails.`,
 			if err != nil || !needed || dryRun {
 				return err
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			if err := g.keepPresent(cmd, target, picked[1], loses, force); err != nil {
@@ -191,7 +192,7 @@ back, the command says which and fails.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
 	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes")
 	newReadersFlag(cmd, &newReaders)
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -211,7 +212,7 @@ func (g *verbs) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *ad
 	req := &adminpb.CreateSnapshotRequest{Name: undoPrefix + time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), WithoutLate: true}
 	before, err := g.createSnapshot(cmd.Context(), req, area, "")
 	if before.GetUnflushed() && !force {
-		err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+		err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 			_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: before.Number})
 			return err
 		})
@@ -243,7 +244,7 @@ func refuseReaders(path, who string) error {
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
 func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders bool) (needed, loses bool, err error) {
 	list, plan, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
-	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
+	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), command.TimeText(timeOf(from)))
 	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
 		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
 	}
@@ -252,7 +253,7 @@ func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Tar
 	}
 	printNotes(cmd, plan)
 	if len(list) == 0 && plan.LeftOut > 0 {
-		return false, false, fmt.Errorf("%s: %s lacks %s, and has nothing else to bring back", path, name, count(int(plan.LeftOut), "name"))
+		return false, false, fmt.Errorf("%s: %s lacks %s, and has nothing else to bring back", path, name, command.Count(int(plan.LeftOut), "name"))
 	}
 	if len(list) == 0 {
 		if len(plan.Notes) > 0 {
@@ -269,7 +270,7 @@ func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Tar
 		return false, false, refuseReaders(path, strings.Join(plan.NewReaders, "; and to "))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "This makes %s as in %s: it brings back %s, replaces %d and removes %d.\n",
-		cli.Printable(path), name, count(kinds["removed"], "name"), kinds["changed"], kinds["added"])
+		cli.Printable(path), name, command.Count(kinds["removed"], "name"), kinds["changed"], kinds["added"])
 	return true, kinds["removed"] < len(list), nil
 }
 
@@ -278,7 +279,7 @@ const restoreReport = 10 * time.Second
 
 func (g *verbs) restore(cmd *cobra.Command, path string, req *adminpb.RestoreRequest) error {
 	last, reported := &adminpb.RestoreReply{}, time.Now()
-	err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+	err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 		stream, err := c.Restore(ctx, req)
 		for err == nil {
 			var reply *adminpb.RestoreReply
@@ -287,7 +288,7 @@ func (g *verbs) restore(cmd *cobra.Command, path string, req *adminpb.RestoreReq
 			}
 			if time.Since(reported) > restoreReport {
 				reported = time.Now()
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s restored so far\n", count(int(last.Restored), "name"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s restored so far\n", command.Count(int(last.Restored), "name"))
 			}
 		}
 		return unlessEOF(err)
@@ -297,7 +298,7 @@ func (g *verbs) restore(cmd *cobra.Command, path string, req *adminpb.RestoreReq
 	} else if cmd.Context().Err() != nil {
 		err = errors.New("interrupted")
 	}
-	sum := fmt.Sprintf("%s copied, %d removed, %d unchanged", count(int(last.Restored), "name"), last.Removed, last.Unchanged)
+	sum := fmt.Sprintf("%s copied, %d removed, %d unchanged", command.Count(int(last.Restored), "name"), last.Removed, last.Unchanged)
 	if err != nil {
 		return fmt.Errorf("%s is restored in part only (%s), and the same command tries the rest again: %w", path, sum, err)
 	}

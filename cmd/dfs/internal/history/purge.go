@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -37,7 +38,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			}
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
-				return g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+				return g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry, Recursive: recursive})
 					return err
 				})
@@ -48,14 +49,14 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			if reply.Inodes == 0 {
 				return fmt.Errorf("%s: no snapshot and no trash has a file at this path", args[0])
 			}
-			what := fmt.Sprintf("%s from %s, and %s from the trash", cli.Printable(args[0]), count(int(reply.Snapshots), "snapshot"), count(int(reply.Trashed), "version"))
+			what := fmt.Sprintf("%s from %s, and %s from the trash", cli.Printable(args[0]), command.Count(int(reply.Snapshots), "snapshot"), command.Count(int(reply.Trashed), "version"))
 			if recursive {
-				what = count(int(reply.Inodes), "file") + " of " + what
+				what = command.Count(int(reply.Inodes), "file") + " of " + what
 			}
 			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
 				return nil
 			}
-			if err := confirm(cmd, yes); err != nil {
+			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			if err = purge(false); err == nil {
@@ -67,7 +68,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also remove all files that were below a folder at PATH")
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -75,7 +76,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 func (g *verbs) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*adminpb.Target, error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if !strings.EqualFold(scheme, "s3") || scheme == text {
-		target, err := g.place(cmd.Context(), text, fromRoot)
+		target, err := g.Place(cmd.Context(), text, fromRoot)
 		if err == nil {
 			noteSymlink(cmd.ErrOrStderr(), text, fromRoot)
 		}
@@ -85,7 +86,7 @@ func (g *verbs) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*a
 	if key == "" {
 		return nil, cli.Usagef("%q: want s3://BUCKET/KEY", text)
 	}
-	all, err := g.buckets(cmd.Context())
+	all, err := g.Buckets(cmd.Context())
 	i := slices.IndexFunc(all, func(b *metapb.Bucket) bool { return b.Name == name })
 	if err != nil || i < 0 {
 		return nil, cmp.Or(err, fmt.Errorf("there is no bucket %q: see 'dfs s3 bucket list'", name))
@@ -122,7 +123,7 @@ With --path it takes only one folder of 'dfs snapshot usage' out of the snapshot
 				target, of = folder, " of "+cli.Printable(path)
 			}
 			free := func(dry bool) (string, error) {
-				err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+				err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 					if target != nil {
 						reply, err = c.FreeHistory(ctx, &adminpb.FreeHistoryRequest{Target: target, KeepNanos: int64(keep), DryRun: dry})
 					} else {
@@ -130,7 +131,7 @@ With --path it takes only one folder of 'dfs snapshot usage' out of the snapshot
 					}
 					return err
 				})
-				return fmt.Sprintf("%s and %s in the trash%s", count(int(reply.GetSnapshots()), "scheduled snapshot"), count(int(reply.GetTrashed()), "name"), of), err
+				return fmt.Sprintf("%s and %s in the trash%s", command.Count(int(reply.GetSnapshots()), "scheduled snapshot"), command.Count(int(reply.GetTrashed()), "name"), of), err
 			}
 			what, err := free(true)
 			if err != nil {
@@ -139,22 +140,22 @@ With --path it takes only one folder of 'dfs snapshot usage' out of the snapshot
 			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
 				return nil
 			}
-			if err := confirm(cmd, yes || reply.Snapshots+reply.Trashed == 0); err != nil {
+			if err := command.Confirm(cmd, yes || reply.Snapshots+reply.Trashed == 0); err != nil {
 				return err
 			}
 			if what, err = free(false); err != nil {
 				return err
 			}
 			if fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", what); reply.Kept > 0 && target != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "it stays in %s: named, held, or taken before its folder became a subvolume\n", count(int(reply.Kept), "more snapshot"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "it stays in %s: named, held, or taken before its folder became a subvolume\n", command.Count(int(reply.Kept), "more snapshot"))
 			} else if reply.Kept > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "users have created %s: see 'dfs snapshot list --size'\n", count(int(reply.Kept), "more snapshot"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "users have created %s: see 'dfs snapshot list --size'\n", command.Count(int(reply.Kept), "more snapshot"))
 			}
 			return nil
 		},
 	}
 	cmd.Flags().StringVar(&path, "path", "", "only the history of this folder")
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().DurationVar(&keep, "keep", 0, "leave what is younger than this")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")

@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/meta"
 	"dfs/proto/adminpb"
@@ -44,7 +45,7 @@ func (f *folderFlags) folder(g *verbs, cmd *cobra.Command) (uint64, error) {
 	if given, err := f.given(cmd); !given {
 		return 0, err
 	}
-	ino, err := g.realFolder(cmd.Context(), f.path, f.fromRoot)
+	ino, err := g.RealFolder(cmd.Context(), f.path, f.fromRoot)
 	if dfs.Ino(ino) == dfs.RootIno {
 		ino = 0
 	}
@@ -56,7 +57,7 @@ func (f *folderFlags) target(g *verbs, cmd *cobra.Command) (*adminpb.Target, err
 	if given, err := f.given(cmd); !given {
 		return nil, err
 	}
-	return g.place(cmd.Context(), f.path, f.fromRoot)
+	return g.Place(cmd.Context(), f.path, f.fromRoot)
 }
 
 // ofFolders explains the refusal of masters that know no snapshots of folders.
@@ -78,7 +79,7 @@ func scheduleSpans(s *adminpb.Schedule) map[string]*int64 {
 func (g *verbs) folderSchedule(cmd *cobra.Command, folder uint64, given string, set map[string]string, inherit bool) error {
 	var s *adminpb.Schedule
 	call := func(req *adminpb.FolderScheduleRequest) error {
-		return ofFolders(g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+		return ofFolders(g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 			reply, err := c.FolderSchedule(ctx, req)
 			s = reply.GetSchedule()
 			return err
@@ -105,7 +106,7 @@ func (g *verbs) folderSchedule(cmd *cobra.Command, folder uint64, given string, 
 			return err
 		}
 	}
-	return g.emit(cmd, viewOfSchedule(s), table{}, func(w io.Writer) {
+	return g.Emit(cmd, viewOfSchedule(s), command.Table{}, func(w io.Writer) {
 		switch path := cli.Printable(string(s.Path)); s.Folder {
 		case folder:
 			fmt.Fprintf(w, "%s has its own schedule: %s\n", path, scheduleText(s))
@@ -143,7 +144,7 @@ type schedulesView struct {
 func (g *verbs) listSchedules(cmd *cobra.Command) error {
 	var list []*adminpb.Schedule
 	for req, more := (&adminpb.FolderSchedulesRequest{}), true; more; more = req.After != 0 {
-		err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+		err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 			reply, err := c.FolderSchedules(ctx, req)
 			if err == nil {
 				list, req.After = append(list, reply.Schedules...), reply.Next
@@ -155,9 +156,9 @@ func (g *verbs) listSchedules(cmd *cobra.Command) error {
 		}
 	}
 	slices.SortFunc(list, func(a, b *adminpb.Schedule) int { return strings.Compare(string(a.Path), string(b.Path)) })
-	v, t := schedulesView{"dfs.schedules/v1", []scheduleView{}}, table{columns: []string{"FOLDER", "SCHEDULE"}}
+	v, t := schedulesView{"dfs.schedules/v1", []scheduleView{}}, command.Table{Columns: []string{"FOLDER", "SCHEDULE"}}
 	for _, s := range list {
-		v.Schedules, t.rows = append(v.Schedules, viewOfSchedule(s)), append(t.rows, []string{string(s.Path), scheduleText(s)})
+		v.Schedules, t.Rows = append(v.Schedules, viewOfSchedule(s)), append(t.Rows, []string{string(s.Path), scheduleText(s)})
 	}
-	return g.emit(cmd, v, t, nil)
+	return g.Emit(cmd, v, t, nil)
 }

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,20 +17,20 @@ import (
 
 // This file finds paths that need not exist today.
 
-// rootFlag adds --root to a command with a path.
-func rootFlag(cmd *cobra.Command, fromRoot *bool) {
+// RootFlag adds --root to a command with a path.
+func RootFlag(cmd *cobra.Command, fromRoot *bool) {
 	cmd.Flags().BoolVar(fromRoot, "root", false, "PATH starts at the root of dfs, so no mount is needed")
 }
 
-// deepest splits a path on a mount into the deepest folder that exists, and the rest.
-func (g *environment) deepest(ctx context.Context, path string) (folder, rest string, err error) {
+// Deepest splits a path on a mount into the deepest folder that exists, and the rest.
+func (g *Env) Deepest(ctx context.Context, path string) (folder, rest string, err error) {
 	folder, err = filepath.Abs(path)
 	if err != nil {
 		return "", "", err
 	}
 	for {
 		info, err := os.Lstat(folder)
-		if (rest != "" || leadsInto(path)) && err == nil { // symlinks on the way count
+		if (rest != "" || LeadsInto(path)) && err == nil { // symlinks on the way count
 			info, err = os.Stat(folder)
 		}
 		if err == nil && info.IsDir() {
@@ -43,34 +44,34 @@ func (g *environment) deepest(ctx context.Context, path string) (folder, rest st
 	if folder, err = filepath.EvalSymlinks(folder); err != nil {
 		return "", "", err
 	}
-	if _, err := mountAt(folder, path); err != nil {
+	if _, err := MountAt(folder, path); err != nil {
 		return "", "", err
 	}
 	return folder, rest, nil
 }
 
-// place finds the target of a command about old versions.
-func (g *environment) place(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
+// Place finds the target of a command about old versions.
+func (g *Env) Place(ctx context.Context, path string, fromRoot bool) (*adminpb.Target, error) {
 	if fromRoot {
 		return &adminpb.Target{Path: []byte(path)}, nil
 	}
-	folder, rest, err := g.deepest(ctx, path)
+	folder, rest, err := g.Deepest(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	t, err := g.resolve(ctx, folder, false)
-	if err == nil && t.ino.IsHidden() {
+	t, err := g.Resolve(ctx, folder, false)
+	if err == nil && t.Ino.IsHidden() {
 		err = cli.Usagef("%s is in a snapshot or in the trash: name the path as it is outside of them", path)
 	}
-	return &adminpb.Target{Folder: uint64(t.ino), Path: []byte(rest)}, err
+	return &adminpb.Target{Folder: uint64(t.Ino), Path: []byte(rest)}, err
 }
 
-// realFolder returns the inode of a folder of today, on a mount or from the root of the file system.
-func (g *environment) realFolder(ctx context.Context, path string, fromRoot bool) (uint64, error) {
+// RealFolder returns the inode of a folder of today, on a mount or from the root of the file system.
+func (g *Env) RealFolder(ctx context.Context, path string, fromRoot bool) (uint64, error) {
 	if real, err := filepath.EvalSymlinks(path); err == nil && !fromRoot {
 		path = real
 	}
-	r, err := g.askWhere(ctx, path, fromRoot, 0, 1)
+	r, err := g.AskWhere(ctx, path, fromRoot, 0, 1)
 	if err != nil {
 		return 0, err
 	}
@@ -80,9 +81,9 @@ func (g *environment) realFolder(ctx context.Context, path string, fromRoot bool
 	return r.Ino, nil
 }
 
-// byMount explains why a command that works through a mount only has failed.
-func byMount(path string, err error) error {
-	if errors.Is(err, errNotByMount) {
+// ByMount explains why a command that works through a mount only has failed.
+func ByMount(path string, err error) error {
+	if errors.Is(err, ErrNotByMount) {
 		return fmt.Errorf("%s: dfs-mount or the masters are of an older version: update them", path)
 	}
 	return err
@@ -96,7 +97,17 @@ func hiddenIn(folder, long, short string) string {
 	return filepath.Join(folder, long)
 }
 
-func snapshotsIn(folder string) string {
+// SnapshotsIn returns the path of a folder's snapshots.
+func SnapshotsIn(folder string) string {
 	return hiddenIn(folder, dfs.SnapshotsLongName, dfs.SnapshotsName)
 }
-func trashIn(folder string) string { return hiddenIn(folder, dfs.TrashLongName, dfs.TrashName) }
+
+// TrashIn returns the path of a folder's trash.
+func TrashIn(folder string) string { return hiddenIn(folder, dfs.TrashLongName, dfs.TrashName) }
+
+// A path on a mount leads through the symlinks of today, which any user may have put in the place of a folder.
+
+// LeadsInto reports whether a path means the folder behind its last name, as "current/" does for a symlink.
+func LeadsInto(path string) bool {
+	return strings.HasSuffix(path, "/") || strings.HasSuffix("/"+path, "/.")
+}

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -19,18 +19,18 @@ import (
 	"dfs/rpc"
 )
 
-// errNotByMount says that a mount cannot answer a question, because it or the masters are of an older version.
-var errNotByMount = errors.New("the mount cannot ask the masters")
+// ErrNotByMount says that a mount cannot answer a question, because it or the masters are of an older version.
+var ErrNotByMount = errors.New("the mount cannot ask the masters")
 
-// ask asks the masters about a path on a mount, through the mount and with the rights of this user. So it needs neither
+// Ask asks the masters about a path on a mount, through the mount and with the rights of this user. So it needs neither
 // a certificate nor an address. The user must be able to read the file.
-func (g *environment) ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
+func (g *Env) Ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
 	b, err := proto.Marshal(question)
 	if err != nil {
 		return err
 	}
 	name := dfs.XattrAsk + base64.RawURLEncoding.EncodeToString(b)
-	value, err := onMount(ctx, g, path, func() ([]byte, error) {
+	value, err := OnMount(ctx, g, path, func() ([]byte, error) {
 		buf := make([]byte, dfs.XattrMax)
 		for {
 			n, err := unix.Lgetxattr(path, name, buf)
@@ -40,10 +40,10 @@ func (g *environment) ask(ctx context.Context, path string, question *adminpb.Qu
 		}
 	})
 	switch {
-	case errors.Is(err, errNotMounted), cli.Code(err) == cli.ExitTimeout: // these name the path
+	case errors.Is(err, ErrNotMounted), cli.Code(err) == cli.ExitTimeout: // these name the path
 		return err
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENODATA):
-		return errNotByMount
+		return ErrNotByMount
 	case errors.Is(err, unix.EACCES):
 		return fmt.Errorf("%s: %w: to see this, a user must be able to read it, or be an admin", path, err)
 	case err != nil:
@@ -52,9 +52,9 @@ func (g *environment) ask(ctx context.Context, path string, question *adminpb.Qu
 	return proto.Unmarshal(value, answer)
 }
 
-// onMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
+// OnMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
 // The masters of this command must be those of the mount from then on.
-func onMount[T any](ctx context.Context, g *environment, path string, call func() (T, error)) (result T, err error) {
+func OnMount[T any](ctx context.Context, g *Env, path string, call func() (T, error)) (result T, err error) {
 	type ended struct {
 		mount  mountinfo.Mount
 		result T
@@ -63,7 +63,7 @@ func onMount[T any](ctx context.Context, g *environment, path string, call func(
 	done := make(chan ended, 1)
 	go func() {
 		var e ended
-		if e.mount, e.err = mountOf(path); e.err == nil {
+		if e.mount, e.err = MountOf(path); e.err == nil {
 			e.result, e.err = call()
 		}
 		done <- e
@@ -74,15 +74,15 @@ func onMount[T any](ctx context.Context, g *environment, path string, call func(
 			g.use(e.mount)
 		}
 		return e.result, e.err
-	case <-time.After(g.timeout):
-		return result, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("%s: no answer from the mount within %v: it may wait for the masters, or for chunk servers to take its writes; run 'dfs status'", path, g.timeout)}
+	case <-time.After(g.Timeout):
+		return result, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("%s: no answer from the mount within %v: it may wait for the masters, or for chunk servers to take its writes; run 'dfs status'", path, g.Timeout)}
 	case <-ctx.Done():
 		return result, errors.New("interrupted while waiting for the mount")
 	}
 }
 
-// notAllowed reports whether the masters refuse this program for its certificate, or because it has none.
-func notAllowed(err error) bool {
+// NotAllowed reports whether the masters refuse this program for its certificate, or because it has none.
+func NotAllowed(err error) bool {
 	c := status.Code(err)
 	return errors.Is(err, rpc.ErrNeedsToken) || c == codes.PermissionDenied || c == codes.Unauthenticated
 }

@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
 	"dfs/proto/adminpb"
@@ -54,24 +55,24 @@ Any user can run this for a folder that the user may read.`,
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"PATH", "MODIFIED", "SIZE"}}
+			t := command.Table{Columns: []string{"PATH", "MODIFIED", "SIZE"}}
 			short := shortPaths{}
 			for i, v := range list {
 				row := []string{v.Path, "missing", "-"}
 				list[i].Path, list[i].Exact = short.of(v.Path)
 				if v.Modified != nil {
-					row[1], row[2] = timeText(*v.Modified), text.Bytes(uint64(v.Size))
+					row[1], row[2] = command.TimeText(*v.Modified), text.Bytes(uint64(v.Size))
 				}
-				t.rows = append(t.rows, row)
+				t.Rows = append(t.Rows, row)
 			}
-			return g.emit(cmd, versionsView{"dfs.versions/v1", list}, t, nil)
+			return g.Emit(cmd, versionsView{"dfs.versions/v1", list}, t, nil)
 		},
 	}
 }
 
 // versions reads a path in each snapshot through the mount, so the user's rights hold.
 func (g *verbs) versions(ctx context.Context, path string, hints io.Writer) ([]fileVersion, error) {
-	folder, rest, err := g.deepest(ctx, path)
+	folder, rest, err := g.Deepest(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -85,9 +86,9 @@ func (g *verbs) versions(ctx context.Context, path string, hints io.Writer) ([]f
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}
-		old := filepath.Join(snapshotsIn(folder), s.Name, rest) // a snapshot above may have the same name
+		old := filepath.Join(command.SnapshotsIn(folder), s.Name, rest) // a snapshot above may have the same name
 		if s.Area == 0 {
-			old = pathIn(s.Name, folder, rest, g.mount.Point)
+			old = pathIn(s.Name, folder, rest, g.Mount.Point)
 		}
 		var v fileVersion
 		v, err = versionAt(old, s.Name)
@@ -114,7 +115,7 @@ func (g *verbs) versions(ctx context.Context, path string, hints io.Writer) ([]f
 		}
 		fmt.Fprintln(hints, "note:", hint)
 	}
-	denied := fmt.Sprintf("you may not enter its folder in %s: ask an admin", count(closed, "snapshot"))
+	denied := fmt.Sprintf("you may not enter its folder in %s: ask an admin", command.Count(closed, "snapshot"))
 	switch {
 	case closed > 0 && len(list) == 0:
 		err = fmt.Errorf("%s: %w: %s", path, dfs.EACCES, denied)
@@ -136,7 +137,7 @@ const unshownWait = 3 * time.Second
 func (g *verbs) newestUnshown(ctx context.Context, path string, shown []*adminpb.Snapshot) (found *adminpb.Snapshot, sure bool) {
 	ctx, cancel := context.WithTimeout(ctx, unshownWait)
 	defer cancel()
-	target, err := g.place(ctx, path, false)
+	target, err := g.Place(ctx, path, false)
 	if err != nil {
 		return nil, false
 	}
@@ -146,7 +147,7 @@ func (g *verbs) newestUnshown(ctx context.Context, path string, shown []*adminpb
 			continue
 		}
 		_, _, err := g.differences(ctx, path, &adminpb.DiffRequest{Target: target, From: s.Number, To: s.Number})
-		if notAllowed(err) {
+		if command.NotAllowed(err) {
 			return nil, false
 		}
 		if status.Code(err) != codes.FailedPrecondition { // a large tree takes too long
@@ -158,12 +159,12 @@ func (g *verbs) newestUnshown(ctx context.Context, path string, shown []*adminpb
 
 // pathIn returns a path in a snapshot. It goes through the folder's own hidden folder, unless another folder had its path then.
 func pathIn(snapshot, folder, rest, mountpoint string) string {
-	own := filepath.Join(snapshotsIn(folder), snapshot)
+	own := filepath.Join(command.SnapshotsIn(folder), snapshot)
 	below, err := filepath.Rel(mountpoint, folder)
 	if err != nil || below == "." {
 		return filepath.Join(own, rest)
 	}
-	byPath := filepath.Join(snapshotsIn(mountpoint), snapshot, below)
+	byPath := filepath.Join(command.SnapshotsIn(mountpoint), snapshot, below)
 	a, ownErr := os.Lstat(own)
 	if b, err := os.Lstat(byPath); ownErr == nil && (err != nil || os.SameFile(a, b)) || errors.Is(ownErr, fs.ErrPermission) && err != nil {
 		return filepath.Join(own, rest)
@@ -182,13 +183,4 @@ func versionAt(path, snapshot string) (fileVersion, error) {
 		return v, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
 	return v, nil
-}
-
-// verbs is the receiver of the commands of this package.
-type verbs struct{ *environment }
-
-// historyCommands returns the commands for snapshots and the trash.
-func historyCommands(env *environment) []*cobra.Command {
-	g := &verbs{env}
-	return []*cobra.Command{withHistorySpace(g, newSnapshot(g)), newLog(g), newTrash(g), newPurge(g), newFreeSpace(g)}
 }

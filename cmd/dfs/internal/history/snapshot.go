@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"cmp"
@@ -7,16 +7,15 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
@@ -56,15 +55,11 @@ on. Each folder shows its old versions in the hidden folder .dfs-snapshots. A na
 
 func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
 
-// timeText is a time for people, in the zone of this machine.
-// It shows the zone, because a mount may have another one, and Go takes UTC for a TZ that it cannot read.
-func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07:00") }
-
 // createSnapshot waits until the mounts have flushed, which the leader bounds. Folder 0 is the whole file system.
 // knownAs is a path of the folder, or empty.
 func (g *verbs) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64, knownAs string) (s *adminpb.Snapshot, err error) {
-	req.By, req.Nonce = userText(uint32(os.Getuid())), rand.Uint64()|1
-	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+	req.By, req.Nonce = command.UserText(uint32(os.Getuid())), rand.Uint64()|1
+	err = g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		if folder != 0 {
 			s, err = c.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{Folder: folder, Snapshot: req, KnownAs: []byte(knownAs)})
 		} else {
@@ -81,15 +76,6 @@ func snapshotText(s *adminpb.Snapshot) string {
 		return cli.Printable(s.Name)
 	}
 	return cli.Printable(s.Name) + " of " + cli.Printable(string(s.Path))
-}
-
-// userText is the name of a user on this machine, or the number.
-func userText(uid uint32) string {
-	id := strconv.FormatUint(uint64(uid), 10)
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
-	}
-	return id
 }
 
 func newSnapshotCreate(g *verbs) *cobra.Command {
@@ -140,9 +126,9 @@ func (g *verbs) snapshotsFor(ctx context.Context, target *adminpb.Target) ([]*ad
 
 // askSnapshots joins all pages of a reply.
 func (g *verbs) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (all *adminpb.SnapshotsReply, err error) {
-	call := g.admin
+	call := g.Admin
 	if req.Sizes {
-		call = g.adminStream
+		call = g.AdminStream
 	}
 	for all = (&adminpb.SnapshotsReply{More: true}); all.More && err == nil; {
 		err = call(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
@@ -161,9 +147,9 @@ func (g *verbs) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest)
 func (g *verbs) snapshotsByMount(ctx context.Context, folder string) (list []*adminpb.Snapshot, err error) {
 	for req := (&adminpb.SnapshotsRequest{}); ; req.After = list[len(list)-1].Number {
 		reply := &adminpb.SnapshotsReply{}
-		err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Snapshots{Snapshots: req}}, reply)
+		err := g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Snapshots{Snapshots: req}}, reply)
 		if list = append(list, reply.Snapshots...); err != nil || !reply.More {
-			return list, byMount(folder, err)
+			return list, command.ByMount(folder, err)
 		}
 	}
 }
@@ -193,7 +179,7 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 	if len(list) == 0 {
 		return nil, fmt.Errorf("there is no snapshot: see 'dfs snapshot schedule' and 'dfs snapshot create'")
 	}
-	return nil, fmt.Errorf("no snapshot is as old as %s: the oldest is %s of %s", timeText(t), list[0].Name, timeText(timeOf(list[0])))
+	return nil, fmt.Errorf("no snapshot is as old as %s: the oldest is %s of %s", command.TimeText(t), list[0].Name, command.TimeText(timeOf(list[0])))
 }
 
 func newSnapshotList(g *verbs) *cobra.Command {
@@ -212,7 +198,7 @@ also those of a folder that is gone.`,
 			}
 			reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Sizes: sizes, Target: target, Folders: folders})
 			list, here := reply.Snapshots, cmp.Or(where.path, ".")
-			if _, notHere := mountOf(here); notAllowed(err) && !sizes && !folders && !where.fromRoot && notHere == nil {
+			if _, notHere := command.MountOf(here); command.NotAllowed(err) && !sizes && !folders && !where.fromRoot && notHere == nil {
 				list, err = g.snapshotsByMount(cmd.Context(), here)
 			}
 			list = slices.DeleteFunc(list, func(s *adminpb.Snapshot) bool {
@@ -221,10 +207,10 @@ also those of a folder that is gone.`,
 			if err != nil {
 				return err
 			}
-			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, table{columns: []string{"NAME", "TIME", "BY"}}
+			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, command.Table{Columns: []string{"NAME", "TIME", "BY"}}
 			for _, s := range list {
 				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule"), Path: string(s.Path), Exact: cli.Bytes(string(s.Path))}
-				row := []string{x.Name, timeText(x.Time), x.By}
+				row := []string{x.Name, command.TimeText(x.Time), x.By}
 				if x.Held = s.Held; s.Held {
 					row[2] += ", held"
 				}
@@ -237,15 +223,15 @@ also those of a folder that is gone.`,
 				if sizes {
 					x.Frees, row = &s.Frees, append(row, text.Bytes(s.Frees))
 				}
-				v.Snapshots, t.rows = append(v.Snapshots, x), append(t.rows, row)
+				v.Snapshots, t.Rows = append(v.Snapshots, x), append(t.Rows, row)
 			}
 			if folders || target != nil {
-				t.columns = append(t.columns, "FOLDER")
+				t.Columns = append(t.Columns, "FOLDER")
 			}
 			if sizes {
-				t.columns = append(t.columns, "REMOVING FREES")
+				t.Columns = append(t.Columns, "REMOVING FREES")
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 	cmd.Flags().BoolVar(&sizes, "size", false, "add the most bytes that removing each frees; the leader reads all old extents for that")
@@ -276,10 +262,10 @@ func newSnapshotRemove(g *verbs) *cobra.Command {
 			if i := slices.IndexFunc(list, (*adminpb.Snapshot).GetHeld); i >= 0 {
 				return fmt.Errorf("snapshot %s is held: run 'dfs snapshot release' first", snapshotText(list[i]))
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s. Old versions that no other snapshot has are lost for good.\n", count(len(list), "snapshot"))
-			err = confirm(cmd, yes)
+			fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s. Old versions that no other snapshot has are lost for good.\n", command.Count(len(list), "snapshot"))
+			err = command.Confirm(cmd, yes)
 			for i := 0; err == nil && i < len(list); i++ {
-				err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+				err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 					_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: list[i].Number})
 					return err
 				})
@@ -399,7 +385,7 @@ func (g *verbs) checkSchedule(cmd *cobra.Command, set map[string]string) error {
 	if len(set) == 0 {
 		return nil
 	}
-	config, err := g.fetchConfig(cmd.Context(), "")
+	config, err := g.FetchConfig(cmd.Context(), "")
 	if err != nil {
 		return err
 	}
@@ -433,7 +419,7 @@ func checkSpans(cmd *cobra.Command, set map[string]string, spans map[string]time
 
 // setAll changes settings.
 func (g *verbs) setAll(ctx context.Context, set map[string]string) error {
-	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+	return g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		for name, value := range set {
 			if _, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value}); err != nil {
 				return err
@@ -444,7 +430,7 @@ func (g *verbs) setAll(ctx context.Context, set map[string]string) error {
 }
 
 func (g *verbs) showSchedule(cmd *cobra.Command) error {
-	config, err := g.fetchConfig(cmd.Context(), "")
+	config, err := g.FetchConfig(cmd.Context(), "")
 	if err != nil {
 		return err
 	}
@@ -457,7 +443,7 @@ func (g *verbs) showSchedule(cmd *cobra.Command) error {
 		return d
 	}
 	v := scheduleView{Schema: "dfs.schedule/v1", Every: values["every"], KeepAll: values["keep-all"], KeepHourly: values["keep-hourly"], KeepDaily: values["keep-daily"]}
-	return g.emit(cmd, v, table{}, func(w io.Writer) {
+	return g.Emit(cmd, v, command.Table{}, func(w io.Writer) {
 		stay := stayText(span("keep-all"), span("keep-hourly"), span("keep-daily"))
 		if span("every") != 0 {
 			fmt.Fprintf(w, "%s; %s\n", everyText(span("every")), stay)
@@ -471,19 +457,9 @@ func (g *verbs) showSchedule(cmd *cobra.Command) error {
 }
 
 func everyText(d time.Duration) string {
-	return "a snapshot every " + strings.TrimPrefix(spanText(d), "1 ")
+	return "a snapshot every " + strings.TrimPrefix(command.SpanText(d), "1 ")
 }
 
 func stayText(all, hourly, daily time.Duration) string {
-	return fmt.Sprintf("all stay for %s, one of each hour for %s, one of each day for %s", spanText(all), spanText(hourly), spanText(daily))
-}
-
-// spanText is a duration in its largest whole unit.
-func spanText(d time.Duration) string {
-	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
-		if d%unit == 0 {
-			return count(int(d/unit), []string{"day", "hour", "minute", "second"}[i])
-		}
-	}
-	return d.String()
+	return fmt.Sprintf("all stay for %s, one of each hour for %s, one of each day for %s", command.SpanText(all), command.SpanText(hourly), command.SpanText(daily))
 }

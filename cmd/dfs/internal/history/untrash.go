@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/machine"
@@ -56,7 +57,7 @@ rest, names that part, and fails.`,
 				return err
 			}
 			for i := 0; i < len(u.steps) && !newReaders; i++ {
-				if err := u.steps[i].checkReaders(g.mount.Point); err != nil {
+				if err := u.steps[i].checkReaders(g.Mount.Point); err != nil {
 					return err
 				}
 			}
@@ -65,7 +66,7 @@ rest, names that part, and fails.`,
 			}
 			// Scripts need no --yes, because the command overwrites nothing.
 			if _, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); noTerminal == nil && len(u.names) > 1 {
-				if err := confirm(cmd, yes); err != nil {
+				if err := command.Confirm(cmd, yes); err != nil {
 					return err
 				}
 			}
@@ -74,10 +75,10 @@ rest, names that part, and fails.`,
 				err = u.put(ctx, u.steps[i])
 			}
 			if err == nil || u.sum.Restored > 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", count(int(u.sum.Restored), "name"))
+				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", command.Count(int(u.sum.Restored), "name"))
 			}
 			if err == nil && u.sum.Refused > 0 {
-				err = fmt.Errorf("%s stayed in the trash: %w", count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
+				err = fmt.Errorf("%s stayed in the trash: %w", command.Count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
 			}
 			return errors.Join(err, u.leftOut())
 		},
@@ -159,7 +160,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 	list = unseen
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		e, path := newest[name], filepath.Join(folder, name)
-		entry := filepath.Join(cmp.Or(from, trashIn(folder)), string(e.Name))
+		entry := filepath.Join(cmp.Or(from, command.TrashIn(folder)), string(e.Name))
 		var now unix.Statx_t
 		if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &now) == nil {
 			// A file that is older than the removal has replaced the entry, as when an editor saves. That is no loss.
@@ -230,12 +231,12 @@ func (u *untrashing) find(ctx context.Context, folder string, names []string) (s
 	s.folder = folder
 	for top, all := folder, names; ; top, all = filepath.Dir(top), append([]string{filepath.Base(top)}, all...) {
 		if len(all) > 0 {
-			found, err := u.search(ctx, top, trashIn(top), all)
+			found, err := u.search(ctx, top, command.TrashIn(top), all)
 			if err != nil {
 				return s, nil, "", err
 			}
 			if isNewer(found, best) {
-				best, entry, s.from = found, trashIn(top), ""
+				best, entry, s.from = found, command.TrashIn(top), ""
 				for i, e := range found {
 					if entry = filepath.Join(entry, string(e.Name)); i < len(all)-len(names) {
 						s.from = entry
@@ -243,7 +244,7 @@ func (u *untrashing) find(ctx context.Context, folder string, names []string) (s
 				}
 			}
 		}
-		if top == u.g.mount.Point || top == "/" {
+		if top == u.g.Mount.Point || top == "/" {
 			break
 		}
 	}
@@ -262,14 +263,14 @@ func (u *untrashing) find(ctx context.Context, folder string, names []string) (s
 
 // plan finds what comes back for a path.
 func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
-	folder, rest, err := u.g.deepest(ctx, path)
+	folder, rest, err := u.g.Deepest(ctx, path)
 	if err != nil {
 		return err
 	}
-	if ino, err := flushed(folder); err != nil || ino.IsHidden() {
+	if ino, err := command.Flushed(folder); err != nil || ino.IsHidden() {
 		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
 	}
-	if _, err := onMount(ctx, u.g.environment, folder, func() (bool, error) { return true, nil }); err != nil {
+	if _, err := command.OnMount(ctx, u.g.Env, folder, func() (bool, error) { return true, nil }); err != nil {
 		return err
 	}
 	since, err := u.since(ctx, folder, sinceText)
@@ -278,7 +279,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 	}
 	names := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
 	if len(names) > 0 && machine.Exists(filepath.Join(folder, names[0])) {
-		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), trashIn(folder))
+		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), command.TrashIn(folder))
 	}
 	s, last, entry, err := u.find(ctx, folder, names)
 	switch path = filepath.Join(folder, rest); {
@@ -344,14 +345,14 @@ func (u *untrashing) since(ctx context.Context, folder, text string) (time.Time,
 // staleText warns that a later version of a file may have been too young for the trash.
 func (u *untrashing) staleText(ctx context.Context, folder, entry string, e *removed) string {
 	reply := &adminpb.TrashReply{}
-	err := u.g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}}, reply)
+	err := u.g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}}, reply)
 	dir, dirErr := os.Stat(folder)
 	file, fileErr := os.Lstat(entry)
 	if cmp.Or(err, dirErr, fileErr) != nil || reply.Rule.GetAll() || !dir.ModTime().After(e.at) {
 		return ""
 	}
 	return fmt.Sprintf("This is the version of %s, which was removed or replaced at %s. The trash has no later one that lived less than a minute: see 'dfs log'.",
-		timeText(file.ModTime()), timeText(e.at))
+		command.TimeText(file.ModTime()), command.TimeText(e.at))
 }
 
 // each calls fn for the entries of the plan, and for those below the ones for which it returns true.
@@ -439,9 +440,9 @@ func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
 	for _, name := range names {
 		fmt.Fprintln(out, cli.Printable(name))
 	}
-	fmt.Fprintf(hints, "This brings back %s.\n", count(len(u.names), "name"))
+	fmt.Fprintf(hints, "This brings back %s.\n", command.Count(len(u.names), "name"))
 	if u.stay > 0 {
-		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", count(u.stay, "name"))
+		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", command.Count(u.stay, "name"))
 	}
 	if u.warning != "" {
 		fmt.Fprintln(hints, u.warning)
@@ -480,11 +481,11 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 			req.Inodes = append(req.Inodes, e.Ino)
 		}
 		if list[0].Ino == 0 { // the masters are of an older version
-			req.Inodes, path, n = nil, filepath.Join(trashIn(folder), string(list[0].Name)), 1
+			req.Inodes, path, n = nil, filepath.Join(command.TrashIn(folder), string(list[0].Name)), 1
 		}
 		reply := &adminpb.UntrashReply{}
-		if err := u.g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
-			return byMount(path, err)
+		if err := u.g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
+			return command.ByMount(path, err)
 		}
 		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)
 		list = list[n:]

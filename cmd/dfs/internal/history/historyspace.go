@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
@@ -42,7 +43,7 @@ func (g *verbs) namedFolder(ctx context.Context, path string, fromRoot bool) (*a
 	if path == "" {
 		return nil, cli.Usagef("the path is empty: name a folder")
 	}
-	ino, err := g.realFolder(ctx, path, fromRoot)
+	ino, err := g.RealFolder(ctx, path, fromRoot)
 	return &adminpb.Target{Folder: ino}, err
 }
 
@@ -55,7 +56,7 @@ own line if it has a quota, a limit of history, or snapshots of its own.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var reply *adminpb.HistoryReply
-			err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+			err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 				reply, err = c.History(ctx, &adminpb.HistoryRequest{})
 				return err
 			})
@@ -63,7 +64,7 @@ own line if it has a quota, a limit of history, or snapshots of its own.`,
 				return err
 			}
 			v := usageView{Schema: "dfs.history/v1", More: reply.More, Shared: reply.Shared}
-			t := table{columns: []string{"FOLDER", "HISTORY", "ITS SNAPSHOTS", "ITS TRASH", "LIMIT"}}
+			t := command.Table{Columns: []string{"FOLDER", "HISTORY", "ITS SNAPSHOTS", "ITS TRASH", "LIMIT"}}
 			for _, a := range reply.Areas {
 				x := folderUsageView{string(a.Path), cli.Bytes(string(a.Path)), max(a.Ino, 1), a.TotalBytes, a.SnapshotBytes, a.TrashBytes, a.LimitBytes}
 				row := []string{x.Path, text.Bytes(x.Total), text.Bytes(x.Snapshots), text.Bytes(x.Trash), "none"}
@@ -73,15 +74,15 @@ own line if it has a quota, a limit of history, or snapshots of its own.`,
 				if x.Limit > 0 {
 					row[4] = text.Bytes(x.Limit)
 				}
-				v.Folders, t.rows = append(v.Folders, x), append(t.rows, row)
+				v.Folders, t.Rows = append(v.Folders, x), append(t.Rows, row)
 			}
 			if v.More > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "the list leaves out %s\n", count(int(v.More), "smaller folder"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "the list leaves out %s\n", command.Count(int(v.More), "smaller folder"))
 			}
 			if v.Shared {
 				fmt.Fprintln(cmd.ErrOrStderr(), "the snapshots of all folders count for /: the leader counts them by folder after 'dfs config set format-level=9'")
 			}
-			return g.emit(cmd, v, t, nil)
+			return g.Emit(cmd, v, t, nil)
 		},
 	}
 }
@@ -98,7 +99,7 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			bytes, err := limitOf(args[1], input.Size)
+			bytes, err := command.LimitOf(args[1], input.Size)
 			if err != nil {
 				return err
 			}
@@ -109,7 +110,7 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 			if req.Target, err = g.namedFolder(ctx, args[0], fromRoot); err != nil {
 				return err
 			}
-			err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+			err = g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.LimitHistory(ctx, req)
 				return err
 			})
@@ -124,7 +125,7 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 			return nil
 		},
 	}
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -144,7 +145,7 @@ from 'dfs free-space'. WHEN is its name, or a time.`,
 			if err != nil {
 				return err
 			}
-			err = g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			err = g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.HoldSnapshot(ctx, &adminpb.HoldSnapshotRequest{Number: s.Number, Release: release})
 				return err
 			})
@@ -161,7 +162,7 @@ from 'dfs free-space'. WHEN is its name, or a time.`,
 		cmd.Example = strings.ReplaceAll(cmd.Example, "hold", "release")
 	}
 	cmd.Flags().StringVar(&path, "path", "", "choose among the snapshots that have this folder")
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -22,20 +22,20 @@ type usedMount struct {
 }
 
 // use notes that the command has an inode number from a mount.
-func (g *environment) use(m mountinfo.Mount) {
-	if g.mount == nil || g.mount.Device != m.Device {
-		g.mount = &usedMount{Mount: m}
+func (g *Env) use(m mountinfo.Mount) {
+	if g.Mount == nil || g.Mount.Device != m.Device {
+		g.Mount = &usedMount{Mount: m}
 	}
 }
 
 // defaultMasters returns the masters of a mount: of the one that the command has used, else of path, else of the working
 // folder. The result is empty if there is no such mount.
-func (g *environment) defaultMasters(path string) string {
-	if g.mount != nil {
-		return g.mount.Source
+func (g *Env) defaultMasters(path string) string {
+	if g.Mount != nil {
+		return g.Mount.Source
 	}
 	if path != "" {
-		if m, err := mountOf(path); err == nil {
+		if m, err := MountOf(path); err == nil {
 			return m.Source
 		}
 	}
@@ -43,13 +43,13 @@ func (g *environment) defaultMasters(path string) string {
 	if err != nil {
 		return ""
 	}
-	m, _ := mountAt(dir, dir) // empty outside a mount
+	m, _ := MountAt(dir, dir) // empty outside a mount
 	return m.Source
 }
 
 // checkMount refuses masters of another cluster than the mount that the command has used.
-func (g *environment) checkMount(ctx context.Context, addrs []string) error {
-	m := g.mount
+func (g *Env) checkMount(ctx context.Context, addrs []string) error {
+	m := g.Mount
 	if m == nil || m.checked {
 		return nil
 	}
@@ -57,9 +57,9 @@ func (g *environment) checkMount(ctx context.Context, addrs []string) error {
 	if err == nil && !slices.ContainsFunc(addrs, func(a string) bool { return !slices.Contains(own, a) }) {
 		return nil
 	}
-	find, cancel := context.WithTimeout(ctx, g.timeout)
+	find, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
-	c := g.connect(addrs)
+	c := g.Connect(addrs)
 	defer c.Close()
 	pool, err := c.Pool(find)
 	if err != nil {
@@ -67,7 +67,7 @@ func (g *environment) checkMount(ctx context.Context, addrs []string) error {
 	}
 	if err := findLeader(find, pool, addrs); err != nil {
 		if find.Err() != nil {
-			return &cli.ExitCode{Code: cli.ExitTimeout, Err: &adminclient.TimeoutError{After: g.timeout, Err: err}}
+			return &cli.ExitCode{Code: cli.ExitTimeout, Err: &adminclient.TimeoutError{After: g.Timeout, Err: err}}
 		}
 		return adminclient.OwnWords(err)
 	}

@@ -1,4 +1,4 @@
-package main
+package history
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
@@ -69,16 +70,16 @@ func newTrashSet(g *verbs) *cobra.Command {
 				if err != nil || keep < time.Second {
 					return cli.Usagef("%s: want a time such as 7d or 12h, or off, or inherit", args[1])
 				}
-				req.Rule, text = &adminpb.TrashRule{KeepSeconds: int64(keep / time.Second), All: all}, "keeps removed files for "+spanText(keep.Truncate(time.Second))
+				req.Rule, text = &adminpb.TrashRule{KeepSeconds: int64(keep / time.Second), All: all}, "keeps removed files for "+command.SpanText(keep.Truncate(time.Second))
 				if !all {
 					text += ", if they are at least a minute old (--all keeps younger ones too)"
 				}
 			}
 			var err error
-			if req.Ino, err = g.realFolder(cmd.Context(), args[0], fromRoot); err != nil {
+			if req.Ino, err = g.RealFolder(cmd.Context(), args[0], fromRoot); err != nil {
 				return err
 			}
-			err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.SetTrash(ctx, req)
 				return err
 			})
@@ -89,7 +90,7 @@ func newTrashSet(g *verbs) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "also keep files that are younger than a minute, such as those of compilers")
-	rootFlag(cmd, &fromRoot)
+	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -99,7 +100,7 @@ func eachFolder(ctx context.Context, top string, fn func(folder string) error) e
 		if err == nil && e.IsDir() {
 			err = fn(path)
 		}
-		if path != top && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotMounted)) {
+		if path != top && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, command.ErrNotMounted)) {
 			return fs.SkipDir
 		}
 		return cmp.Or(err, ctx.Err())
@@ -109,9 +110,9 @@ func eachFolder(ctx context.Context, top string, fn func(folder string) error) e
 // existingFolder returns a folder on a mount without symlinks.
 func (g *verbs) existingFolder(ctx context.Context, args []string) (string, error) {
 	path := append(args, ".")[0]
-	folder, rest, err := g.deepest(ctx, filepath.Join(path, "x"))
-	if errors.Is(err, errNotMounted) { // the error must name the user's path
-		err = &os.PathError{Op: "resolve", Path: path, Err: errNotMounted}
+	folder, rest, err := g.Deepest(ctx, filepath.Join(path, "x"))
+	if errors.Is(err, command.ErrNotMounted) { // the error must name the user's path
+		err = &os.PathError{Op: "resolve", Path: path, Err: command.ErrNotMounted}
 	} else if err == nil && rest == "" {
 		folder, err = filepath.EvalSymlinks(path)
 	} else if err == nil && rest != "x" {
@@ -125,8 +126,8 @@ func (g *verbs) existingFolder(ctx context.Context, args []string) (string, erro
 func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
-		if err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
-			return nil, byMount(folder, err)
+		if err := g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
+			return nil, command.ByMount(folder, err)
 		}
 		for _, e := range append(reply.Entries, reply.Unseen...) {
 			if err := fn(e); err != nil {
@@ -146,7 +147,7 @@ func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown strin
 			return nil
 		}
 		path := filepath.Join(shown, string(e.Name))
-		v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), typeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
+		v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), command.TypeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
 		if deep && e.Mode&dfs.TypeMask == dfs.TypeDir {
 			if _, err := g.listTrash(ctx, v, path, path, true); !errors.Is(err, fs.ErrPermission) {
 				return err
@@ -160,7 +161,7 @@ func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown strin
 func (g *verbs) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
 	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
 	err := eachFolder(ctx, top, func(folder string) error {
-		rule, err := g.listTrash(ctx, v, folder, trashIn(folder), deep)
+		rule, err := g.listTrash(ctx, v, folder, command.TrashIn(folder), deep)
 		if folder == top {
 			v.Keep, v.All = rule.GetKeepSeconds(), rule.GetAll()
 		}
@@ -188,18 +189,18 @@ func newTrashList(g *verbs) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
+			t := command.Table{Columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
 			short := shortPaths{}
 			for i, e := range v.Entries {
-				t.rows = append(t.rows, []string{e.Path, e.Type, text.Bytes(e.Size), timeText(e.Removed), userText(e.UID), timeText(e.Due)})
+				t.Rows = append(t.Rows, []string{e.Path, e.Type, text.Bytes(e.Size), command.TimeText(e.Removed), command.UserText(e.UID), command.TimeText(e.Due)})
 				v.Entries[i].Path, v.Entries[i].Exact = short.of(e.Path)
 			}
-			return g.emit(cmd, v, t, func(w io.Writer) {
+			return g.Emit(cmd, v, t, func(w io.Writer) {
 				switch {
-				case len(t.rows) > 0:
-					t.print(w, true)
+				case len(t.Rows) > 0:
+					t.Print(w, true)
 				case v.Keep > 0:
-					fmt.Fprintf(w, "the trash is empty; it keeps removed files for %s\n", spanText(time.Duration(v.Keep)*time.Second))
+					fmt.Fprintf(w, "the trash is empty; it keeps removed files for %s\n", command.SpanText(time.Duration(v.Keep)*time.Second))
 				default:
 					fmt.Fprintln(w, "this folder has no trash: an admin can set one with 'dfs trash set'")
 				}
@@ -223,8 +224,8 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 			}
 			v, err := g.fetchTrash(cmd.Context(), folder, true)
 			if err == nil && len(v.Entries) > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "This frees %s below %s. Only snapshots can bring them back.\n", count(len(v.Entries), "removed name"), cli.Printable(folder))
-				err = confirm(cmd, yes)
+				fmt.Fprintf(cmd.ErrOrStderr(), "This frees %s below %s. Only snapshots can bring them back.\n", command.Count(len(v.Entries), "removed name"), cli.Printable(folder))
+				err = command.Confirm(cmd, yes)
 			}
 			if err != nil {
 				return err
@@ -237,7 +238,7 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 					break
 				}
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "freed %s\n", count(freed, "name"))
+			fmt.Fprintf(cmd.OutOrStdout(), "freed %s\n", command.Count(freed, "name"))
 			return err
 		},
 	}
@@ -255,7 +256,7 @@ func removeTrashed(path string) error {
 
 // inTrash fails unless a path is in the trash.
 func inTrash(path string) error {
-	ino, err := flushed(path)
+	ino, err := command.Flushed(path)
 	if err == nil && !ino.InTrash() {
 		err = fmt.Errorf("%s: a real folder hides the trash: rename it first", path)
 	}
