@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,12 +35,14 @@ func TestTutorialPrintsWhatItSays(t *testing.T) {
 		t.Fatal("the tutorial has no commands")
 	}
 
+	mountLog := filepath.Join(dir, "b.log")
+	showOnFailure(t, filepath.Join(dir, "dev.out"), filepath.Join(dir, "data/log"), mountLog)
 	ctx, cancel := context.WithTimeout(t.Context(), scriptTimeout)
 	defer cancel()
 	const mark = "--next--"
 	shell := exec.CommandContext(ctx, "bash", "-c", "ip link set lo up\n"+strings.Join(commands, "\necho "+mark+"\n"))
 	shell.Dir, shell.WaitDelay = filepath.Dir(dir), time.Minute
-	shell.Env = append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH"), "LC_ALL=C", "no_proxy=*")
+	shell.Env = append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH"), "LC_ALL=C", "no_proxy=*", "DFS_LOG_FILE="+mountLog)
 	shell.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Setpgid: true}
 	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
 	out, err := shell.CombinedOutput()
@@ -61,5 +64,22 @@ func TestTutorialPrintsWhatItSays(t *testing.T) {
 		if !regexp.MustCompile("^" + pattern + "$").MatchString(squeeze(printed[i])) {
 			t.Errorf("$ %s\nprints:\n%s\nthe tutorial says:\n%s", commands[i], printed[i], want)
 		}
+	}
+}
+
+// showOnFailure creates logs, and prints them if the test fails. It keeps them open, because the last command deletes them.
+func showOnFailure(t *testing.T, logs ...string) {
+	for _, name := range logs {
+		must(t, os.MkdirAll(filepath.Dir(name), 0o755))
+		f, err := os.Create(name)
+		must(t, err)
+		t.Cleanup(func() {
+			defer f.Close()
+			if t.Failed() {
+				text, err := io.ReadAll(f)
+				t.Logf("%s:\n%s", name, text)
+				must(t, err)
+			}
+		})
 	}
 }
