@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -14,6 +15,7 @@ const (
 	lateRound  = leaseMax         // they count for so long
 	behindFor  = 10 * time.Second // after the last round with such heartbeats
 	behindWait = 2 * time.Minute  // at most, for a silent session. Dead clients send no late heartbeats, so they cause no wait
+	pauseMin   = 2 * time.Second  // for which a leader stands still before it counts as behind
 )
 
 // lateness finds out that the heartbeats of many sessions come late. The leader or its network has too much to do then,
@@ -22,6 +24,7 @@ type lateness struct {
 	round     time.Time // its begin
 	all, late int       // heartbeats in this round
 	behind    time.Time // when the leader last was
+	awake     time.Time // see watchPauses
 }
 
 // note counts a heartbeat.
@@ -38,7 +41,31 @@ func (l *lateness) note(now time.Time, late bool) {
 
 // spares reports whether the leader still waits for a session whose leases or time to live have expired at a time.
 func (l *lateness) spares(now, expired time.Time) bool {
-	return now.Sub(l.behind) < behindFor && now.Sub(expired) < behindWait
+	return (l.paused(now) || now.Sub(l.behind) < behindFor) && now.Sub(expired) < behindWait
+}
+
+// paused reports whether the leader has just stood still, and watchPauses has not run since.
+func (l *lateness) paused(now time.Time) bool {
+	return !l.awake.IsZero() && now.Sub(l.awake) > pauseMin
+}
+
+// watchPauses notices that the leader's own process has stood still, as in a paused virtual machine. It could renew no
+// lease meanwhile, so all sessions look silent, however few they are.
+func (t *Table) watchPauses() {
+	for more := true; more; more = wait.For(t.term.Context(), pauseMin/4) {
+		t.mu.Lock()
+		t.notePauseLocked()
+		t.mu.Unlock()
+	}
+}
+
+// +checklocks:t.mu
+func (t *Table) notePauseLocked() {
+	now := time.Now()
+	if t.lateness.paused(now) {
+		t.lateness.behind, t.stirred = now, now
+	}
+	t.lateness.awake = now
 }
 
 // KeepsBack reports whether a session's client sends fewer requests after a refusal. Each client that regains leases does.

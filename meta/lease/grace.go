@@ -14,6 +14,7 @@ import (
 
 // BeginGrace begins the grace period: the sessions may have valid leases of the last leader.
 func (t *Table) BeginGrace(sessions []meta.Session) {
+	t.term.Go(t.watchPauses)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range sessions {
@@ -61,6 +62,7 @@ func (t *Table) stirLocked(s *session) {
 func (t *Table) patience() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.notePauseLocked()
 	if t.over || t.stirred.IsZero() {
 		return 0
 	}
