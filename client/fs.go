@@ -59,8 +59,9 @@ type FS struct {
 
 // openFiles has the inodes that are open or have uncommitted bytes.
 type openFiles struct {
-	flushing  wait.Kick    // wakes flushLoop
-	syncedNew atomic.Int64 // Config.Clock at the last fsync of a new file
+	flushing  wait.Kick     // wakes flushLoop
+	syncedNew atomic.Int64  // Config.Clock at the last fsync of a new file
+	leaving   atomic.Uint64 // the folder out of which the last rename has failed with EXDEV
 
 	mu         sync.RWMutex
 	inodes     map[dfs.Ino]*inode

@@ -153,7 +153,8 @@ func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 		op := &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}}
 		dirs := 0
 		if isDir {
-			if n.Attr.Size > 0 {
+			// The last step of mv across a border can close old versions: see SetAttr.closes.
+			if n.Attr.Size > 0 || fs.files.leaving.Load() == uint64(parent) {
 				return nil
 			}
 			op.Op = &metapb.Mutation_Rmdir{Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)}}
@@ -272,7 +273,7 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		if set.Mode != nil && n.Attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.Attr.Flags&dfs.FlagCapability != 0 {
 			return nil // an extended attribute changes too
 		}
-		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() {
+		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() || fs.Rules()&dfs.RuleSnapshots != 0 && set.closes(&n.Attr) {
 			return nil
 		}
 		if !may() {
@@ -312,4 +313,13 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		}
 	})
 	return attr, ok
+}
+
+// closes reports whether the change can keep somebody out of a folder. That also closes the folder in all snapshots, whose
+// readers recall no lease, so the leader must know it at once. tar and cp -a only widen the folders that they make.
+func (set *SetAttr) closes(a *dfs.Attr) bool {
+	groupMatters := (a.Mode>>3^a.Mode)&0o5 != 0 || a.Flags&dfs.FlagAccessACL != 0
+	return a.IsDir() && (set.Mode != nil && a.Mode&^*set.Mode&0o555 != 0 ||
+		set.UID != nil && *set.UID != a.UID && a.UID != 0 ||
+		set.GID != nil && *set.GID != a.GID && groupMatters)
 }

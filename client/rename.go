@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"dfs"
 	"dfs/client/internal/session"
@@ -36,6 +37,9 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		}
 		return &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rename{Rename: op}}, nil
 	})
+	if errors.Is(err, dfs.EXDEV) {
+		fs.files.leaving.Store(uint64(parent))
+	}
 	if err != nil || reply.Attr == nil {
 		return err
 	}

@@ -70,3 +70,25 @@ func BenchmarkCommitManyFiles(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*files), "ns/file")
 }
+
+// BenchmarkRename renames files that a snapshot has, and newer ones, without and with their trails.
+func BenchmarkRename(b *testing.B) {
+	for _, level := range []uint32{TrustLevel - 1, TrustLevel} {
+		for _, old := range []bool{false, true} {
+			b.Run(fmt.Sprintf("level=%d/old=%v", level, old), func(b *testing.B) {
+				bb := newBench(b)
+				bb.own(&SetLevel{Level: level})
+				bb.own(&PutSnapshot{Name: "before"})
+				if bb.do(&Create{Parent: 1, Name: "0", Ino: 16}); old {
+					bb.own(&PutSnapshot{Name: "after"})
+				}
+				bb.table.reads, bb.table.sets = 0, 0
+				for i := 0; b.Loop(); i++ {
+					bb.do(&Rename{Parent: 1, Name: fmt.Sprint(i), NewParent: 1, NewName: fmt.Sprint(i + 1)})
+				}
+				b.ReportMetric(float64(bb.table.reads)/float64(b.N), "reads/op")
+				b.ReportMetric(float64(bb.table.sets)/float64(b.N), "sets/op")
+			})
+		}
+	}
+}

@@ -78,5 +78,14 @@ func (o *SetXattr) setProtections(tx *tx) (Reply, error) {
 	in.Flags = in.Flags&^access.Protections | uint32(o.Value[0])
 	in.KeepFolder()
 	tx.change(in)
-	return tx.attr(in), nil
+	return tx.attr(in), tx.listProtected(in.Ino, o.Value[0] != 0)
+}
+
+// listProtected adds an inode to ProtectedTable, or removes it.
+func (tx *tx) listProtected(ino dfs.Ino, is bool) error {
+	e := Entry{Table: ProtectedTable, Key: uint64(ino), Revision: 1}
+	if is {
+		e.Value = []byte{1}
+	}
+	return tx.putEntry(&e)
 }

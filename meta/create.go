@@ -61,7 +61,7 @@ func (o *Create) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	tx.created(in)
-	if err := tx.addName(b, o.Name, in); err != nil {
+	if err := cmp.Or(tx.addName(b, o.Name, in), tx.inheritMoved(in, parent, o.Name)); err != nil {
 		return Reply{}, err
 	}
 	dirs := 0

@@ -17,8 +17,9 @@ type keyValue struct{ k, v []byte }
 
 // memTable is a Table in memory.
 type memTable struct {
-	rows *btree.BTreeG[keyValue]
-	sets int
+	rows  *btree.BTreeG[keyValue]
+	sets  int
+	reads int
 }
 
 func newMemTable() *memTable {
@@ -26,11 +27,13 @@ func newMemTable() *memTable {
 }
 
 func (t *memTable) Get(k []byte) ([]byte, error) {
+	t.reads++
 	r, _ := t.rows.Get(keyValue{k: k})
 	return r.v, nil
 }
 
 func (t *memTable) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
+	t.reads++
 	var err error
 	t.rows.AscendRange(keyValue{k: lo}, keyValue{k: hi}, func(r keyValue) bool {
 		var more bool

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"strings"
 
 	"dfs"
 	"dfs/internal/access"
@@ -85,7 +86,20 @@ func (tx *tx) dropDataXattrs(in *row.Inode, names ...string) (err error) {
 			err = tx.t.Delete(row.XattrKey(in.Ino, name))
 		}
 	}
-	return err
+	return cmp.Or(err, tx.outdateTags(in))
+}
+
+// outdateTags marks tags as those of earlier data. To remove them would end a policy's Deny together with its Allow.
+func (tx *tx) outdateTags(in *row.Inode) error {
+	const name = object.XattrPrefix + "tags"
+	if tx.memo.level < TrustLevel {
+		return nil
+	}
+	tags, err := tx.v.storedXattr(in, name)
+	if tags == "" || strings.HasSuffix(tags, object.StaleTags) {
+		return err
+	}
+	return tx.putXattr(in, name, []byte(tags[:min(len(tags), dfs.XattrMax-len(object.StaleTags))]+object.StaleTags))
 }
 
 // noteEscaped follows a new entry whose name stands for another part of a key.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta/row"
 )
 
@@ -82,6 +83,11 @@ func (tx *tx) reap(in *row.Inode, limit int) (n int, done bool, err error) {
 	tx.counts.Files--
 	if err := tx.recharge(in, row.Charge{}); err != nil {
 		return n, false, err
+	}
+	if in.Flags&access.Protections != 0 { // it has gone with its volume
+		if err := tx.listProtected(in.Ino, false); err != nil {
+			return n, false, err
+		}
 	}
 	if in.IsDir() {
 		if err := errors.Join(tx.keepRules(in), tx.endArea(in), tx.dropHeir(in), tx.dropTrashRule(in.Ino)); err != nil {

@@ -40,7 +40,9 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	if r.source == r.target {
 		return tx.attr(r.source), nil // two names of one inode: rename(2) does nothing
 	}
-	if err := r.allowed(); err != nil {
+	if err := r.allowed(); err == dfs.EXDEV && o.Flags&dfs.RenameExchange == 0 {
+		return Reply{}, cmp.Or(tx.expectCopy(r.source, r.to, o.NewName), err)
+	} else if err != nil {
 		return Reply{}, err
 	}
 	move := r.replace

@@ -385,8 +385,8 @@ func TestUsageHasBytesFilesAndHistory(t *testing.T) {
 	file(top, "trashed", 16)
 	x.do(&Unlink{Parent: top, Name: "trashed"})
 	for uid, want := range map[uint32]string{
-		0: "{[{0  {5 6} 27} {0 a {1 2} 3} {0 closed {4 3} 8} {2 inner {4 2} 0}] 0 0 <nil>}",
-		1: "{[{0  {1 4} 19} {0 a {1 2} 3} {0 closed {0 1} 0}] 1 0 <nil>}",
+		0: "{[{0  {5 6} 27} {0 a {1 2} 3} {0 closed {4 3} 8} {2 inner {4 2} 0}] 0 0  <nil>}",
+		1: "{[{0  {1 4} 19} {0 a {1 2} 3} {0 closed {0 1} 0}] 1 0  <nil>}",
 	} {
 		if u, err := query.UsageOf(x.view(), dfs.Cred{UID: uid}, top, 2, never); err != nil || fmt.Sprint(*u) != want {
 			t.Errorf("user %d: %v, %v\nwant %s", uid, u, err, want)

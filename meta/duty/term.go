@@ -55,6 +55,19 @@ func (t *Term) FlushBriefly(ctx context.Context) {
 	t.Leases.FlushAll(brief)
 }
 
+// flushWait is how long Flush waits.
+const flushWait = 10 * time.Second
+
+// Flush has the mounts send their changes, for a result that would be wrong without them. It names the mounts that have not.
+func (t *Term) Flush(ctx context.Context) (late string) {
+	bounded, cancel := context.WithTimeout(ctx, flushWait)
+	defer cancel()
+	if ids := t.Leases.FlushAll(bounded); len(ids) > 0 {
+		return t.MountsText(ids)
+	}
+	return ""
+}
+
 // Keep proposes a command of snapshots, trash or quotas, and raises the level for it. A refusal is a dfs.Errno.
 func (t *Term) Keep(ctx context.Context, op meta.Op) (meta.Reply, error) {
 	if err := t.Need(ctx, meta.LevelOf(op)); err != nil {

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
@@ -20,8 +23,9 @@ const differencesMax = 256 // of one message
 // Diff lists what has changed below a path.
 func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) error {
 	ctx := out.Context()
+	late, differs := "", false
 	if req.To == 0 {
-		k.term.FlushBriefly(ctx)
+		late = k.term.Flush(ctx)
 	}
 	reply := &adminpb.DiffReply{}
 	var stay map[string]bool
@@ -51,6 +55,7 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 			if same || stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
 				return nil
 			}
+			differs = true
 			if reply.Differences = append(reply.Differences, differenceToProto(d)); len(reply.Differences) < differencesMax {
 				return nil
 			}
@@ -62,10 +67,19 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	if err != nil {
 		return duty.RefusedFor(err)
 	}
+	if late != "" && req.Plan && !differs { // the caller would take the path for restored
+		return errLate(late)
+	} else if late != "" {
+		reply.Notes = append(reply.Notes, "not compared, because they are not written back: the last changes of "+late)
+	}
 	if unknown.Count > 0 {
 		reply.Notes = append(reply.Notes, "not compared, because a snapshot leaves them out: "+unknown.Error())
 	}
 	return out.Send(reply)
+}
+
+func errLate(mounts string) error {
+	return status.Errorf(codes.FailedPrecondition, "the last changes of %s are not written back, and may concern this path: run the command again", mounts)
 }
 
 // viewOfTarget returns the view of a snapshot, or with 0 of today, and what it has at a target; nil: nothing.

@@ -23,7 +23,7 @@ const purgeBatch = 32
 
 // Purge removes the files that were at a path from all snapshots and the trash.
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
-	k.term.FlushBriefly(ctx) // a mount may just have removed the file
+	late := k.term.Flush(ctx) // a mount may just have removed the file
 	var copies purge.Copies
 	var place meta.Target
 	var snapshots []meta.Snapshot
@@ -43,6 +43,9 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
 			err = k.checkPurged(ctx, place, snapshots, req.Recursive)
 		}
+	}
+	if err == nil && late != "" && (!req.DryRun || len(copies.Inodes) == 0) { // what was found is purged all the same
+		return nil, errLate(late)
 	}
 	return &adminpb.PurgeReply{Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
 }

@@ -75,13 +75,14 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	if err != nil {
 		return err
 	}
-	if k.term.Rules()&dfs.RuleQuotas != 0 {
-		k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
-		if _, done, err := k.planRestore(ctx, req.From, req.Target); err == nil {
-			defer done()
-		} else if begun.Revision == 0 { // else it had the room, and has changed a part
-			return duty.RefusedFor(err)
-		}
+	k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
+	plan, done, err := k.planRestore(ctx, req.From, req.Target)
+	if err == nil {
+		defer done()
+		err = plan.refuseReaders(req)
+	}
+	if err != nil && begun.Revision == 0 { // else it was allowed, and has changed a part
+		return duty.RefusedFor(err)
 	}
 	if err = k.noteRestore(ctx, j.key, req); err == nil {
 		if err = r.run(req); err == nil || errors.Is(err, meta.ErrLeftOut) {

@@ -40,6 +40,14 @@ func (p *restorePlan) addReader(format string, args ...any) {
 	}
 }
 
+// refuseReaders repeats the check of the command, because the folders may have changed while it asked its user.
+func (p *restorePlan) refuseReaders(req *adminpb.RestoreRequest) error {
+	if len(p.readers) == 0 || !p.Brings || req.AllowNewReaders {
+		return nil
+	}
+	return status.Errorf(codes.FailedPrecondition, "the files would be open to new readers: to %s. Nothing was changed: end that access first, or add --allow-new-readers", strings.Join(p.readers, "; and to "))
+}
+
 // spareTenants refuses to give a tenant the files of a folder that lives on elsewhere. If that folder is gone, the admin may
 // have made it again for the same tenant, and has to say so.
 func (k *Keeper) spareTenants(v meta.View, plan *restorePlan) (refusal, err error) {

@@ -19,6 +19,7 @@ type Plan struct {
 	Notes  []string                 // for the admin
 	Stay   map[string]bool          // the folders above what the snapshot leaves out, by their paths below the target
 	Missed uint64                   // names for which the restore will fail
+	Brings bool                     // it does more than remove names
 	Usurps []Usurper
 	Reader string // who could not reach the target then, and can today; see access.NewReader
 	Only   string // a file that the restore would remove for its old name, which is purged
@@ -46,6 +47,7 @@ type planner struct {
 	old, gone map[dfs.Ino]*links
 	stay      map[string]bool
 	missed    uint64
+	brings    bool
 	usurps    []Usurper
 	level     uint32
 	purged    map[dfs.Ino]bool   // the files that old names have lost
@@ -115,7 +117,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Usurps: p.usurps}
+	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Usurps: p.usurps}
 	for ino := range p.purged {
 		plan.Only = max(plan.Only, p.removed[ino])
 	}
@@ -207,6 +209,7 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 		return nil
 	}
+	p.brings = p.brings || d.Old != nil && !same
 	if d.Old != nil && d.Old.IsDir() {
 		err := eachAbsent(p.then, d.Old.Ino, func(e row.Dentry, purged bool) error {
 			now, err := entry(p.now, d.New, e.Name)
@@ -223,6 +226,9 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	if d.folders() {
+		if d.Old.Mode&^d.New.Mode&0o055 != 0 {
+			p.note("%s gets the wider mode %04o back, which also opens it in later snapshots", name, d.Old.Mode&0o7777)
+		}
 		if d.Old.Layout != d.New.Layout && p.level < meta.TrustLevel {
 			p.policies++
 		} else if d.Old.Layout != d.New.Layout {

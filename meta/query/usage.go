@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/row"
 )
@@ -18,6 +19,8 @@ type Usage struct {
 	Lines  []UsageLine // the first one is the tree
 	Closed uint64      // folders that the user may not list
 	Fixed  uint64      // names that the user may not remove
+
+	Protected string // the path of some immutable or append-only inode below the top
 
 	// AreaHistory is HistoryBytes of an area with the areas in it. It is nil for other trees, and if a folder is closed.
 	AreaHistory *uint64
@@ -102,6 +105,9 @@ func (s *summing) visit(dir *meta.Walked, name string, in *row.Inode) (*meta.Wal
 		if !dir.Writable || dir.Mode&meta.ModeSticky != 0 && !meta.Owns(in, s.cred) && !meta.Owns(dir.Inode, s.cred) {
 			s.Fixed++
 		}
+		if in.Flags&access.Protections != 0 && s.Protected == "" {
+			s.Protected = dir.Path(name)
+		}
 	}
 	if err := s.v.Visible(in); err != nil || !s.seen.First(in) {
 		return nil, meta.FailureOf(err)
@@ -121,7 +127,7 @@ func (s *summing) visit(dir *meta.Walked, name string, in *row.Inode) (*meta.Wal
 		return nil, meta.FailureOf(err)
 	}
 	denied := s.v.May(in, s.cred, meta.MayWrite)
-	return &meta.Walked{Inode: in, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
+	return &meta.Walked{Inode: in, Up: dir, Name: name, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
 }
 
 // pastAtOnce is how many inodes a pastSum collects. The walk brings them in order, so more would save no search.

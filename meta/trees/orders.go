@@ -188,6 +188,12 @@ func (t *Jobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino,
 		out.Ino = uint64(ino)
 		return cmp.Or(err, refused)
 	})
+	if err == nil && id == 0 && op.Kind == meta.JobRemove {
+		if out.Refusal, err = t.refuseProtected(ctx, cred.UID, dfs.Ino(out.Ino), op.Nonce); out.Refusal != "" {
+			out.Errno = uint32(dfs.EPERM)
+			return out, nil
+		}
+	}
 	if err == nil && id == 0 && !req.DryRun {
 		var r meta.Reply
 		r, err = t.change(ctx, cred, op)

@@ -34,6 +34,7 @@ type usageKey struct {
 	certificate, nonce uint64
 	uid                uint32
 	ino                dfs.Ino
+	asRoot             bool // it sees more than the user may, so no question gets its lines
 }
 
 type usageCount struct {
@@ -58,7 +59,7 @@ func (t *Jobs) Usage(ctx context.Context, req *adminpb.UsageRequest) (*adminpb.U
 // answer begins a count, or returns the next lines of its result.
 func (u *usages) answer(ctx context.Context, t *Jobs, cred dfs.Cred, ino dfs.Ino, req *adminpb.UsageRequest) (*adminpb.UsageReply, error) {
 	caller := rpc.Identity(ctx)
-	key := usageKey{caller.ID, req.Nonce, cred.UID, ino}
+	key := usageKey{caller.ID, req.Nonce, cred.UID, ino, false}
 	c, begun, full := u.find(t, key, req.Skip == 0)
 	if begun != nil {
 		cred.Checked = false

@@ -15,6 +15,7 @@ import (
 	"github.com/versity/versitygw/s3err"
 
 	"dfs/internal/input"
+	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/s3/policy"
 )
@@ -57,7 +58,17 @@ func (r *request) decide(b *bucket, w *wish) policy.Effect {
 	if w.action == "s3:GetObjectAttributes" { // it tells what a HEAD does
 		q.Actions = append(q.Actions, "s3:GetObject")
 	}
-	return b.policy.Decide(&q)
+	effect := b.policy.Decide(&q)
+	if effect == policy.Deny || w.object == nil || !strings.HasSuffix(w.object.Xattr(tagsXattr), object.StaleTags) {
+		return effect
+	}
+	// The tags were set for other data, so they can still deny a request, but not allow one.
+	untagged := *w
+	untagged.object = nil
+	if without := r.decide(b, &untagged); without != policy.Allow {
+		return without
+	}
+	return effect
 }
 
 // values is policy.Request.Values.

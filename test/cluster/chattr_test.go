@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"testing"
@@ -42,7 +43,11 @@ func TestProtectedFilesOutlastS3JobsAndRestores(t *testing.T) {
 					}
 				}
 				nonce++
-				c.jobIs(c.startTree("/", &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_REMOVE, Name: []byte("b"), Nonce: nonce}), "failed")
+				c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+					reply, err := a.StartTreeJob(ctx, &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_REMOVE, Name: []byte("b"), Nonce: nonce})
+					u.mentions(reply.GetRefusal(), "immutable or append-only")
+					return err
+				}))
 				g.has("d/k", "kept")
 				c.ok(u.fs.Chattr(ctx, root, ino, 0))
 			}

@@ -184,3 +184,34 @@ func TestRunningRestoreOpensNoFolder(t *testing.T) {
 		is(u, "the modes above restored names", fmt.Sprintf("%o", slices.Compact(modes)), "[700 750]")
 	})
 }
+
+func TestNoRestoreOrPurgeOverlooksALateMount(t *testing.T) {
+	inMemory(t, Options{Masters: 1, SessionTTL: time.Minute, Wires: lagging(timesLag)}, func(t *testing.T, c *Cluster) {
+		u, wire := c.away(t, "A")
+		f, target := u.file(dfs.RootIno, "f"), &adminpb.Target{Path: []byte("f")}
+		number := c.snapshot("s")
+		u.write(f, []byte("late"), 0)
+		wire.cut(true)
+		defer wire.mend()
+		u.mentions(fmt.Sprint(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+			return toEnd(a.Diff(ctx, &adminpb.DiffRequest{Target: target, From: number, Plan: true}))
+		})), "not written back")
+		u.mentions(fmt.Sprint(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+			return errorOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: target}))
+		})), "not written back")
+	})
+}
+
+func TestLeaderRefusesARestoreToNewReaders(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		u, _ := c.away(t, "A")
+		u.deepTree("/top", 2)
+		top := u.find(dfs.RootIno, "top")
+		u.set(top, client.SetAttr{Mode: new(uint32(0o700))})
+		number := c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		u.set(top, client.SetAttr{Mode: new(uint32(0o755))})
+		u.mentions(fmt.Sprint(c.restore("/top/d", number)), "new readers")
+		u.want("the folder", errorOf(u.fs.Stat(t.Context(), "/top/d")), dfs.ENOENT)
+	})
+}

@@ -70,3 +70,23 @@ func TestNoFileHidesAnObjectThatItsMakerMayNotRemove(t *testing.T) {
 	h.run(1002, "cd box; touch own; "+failsWith("touch a", "not permitted")+failsWith("ln own a", "not permitted")+failsWith("mv own a", "not permitted"))
 	h.run(0, "chattr +i box/.s3-f-a; "+failsWith("touch box/a", "not permitted")+"chattr -i box/.s3-f-a; touch box/a")
 }
+
+func TestTagsOfOlderDataDenyAndAllowNothing(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	must(t, client.Put("box/private", []byte("secret")))
+	for operator, before := range map[string]bool{"StringNotEquals": true, "StringEquals": false} {
+		must(t, client.Put("box?policy=", []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject",
+			"Resource":"arn:aws:s3:::box/*","Condition":{"`+operator+`":{"s3:ExistingObjectTag/p":"y"}}}]}`)))
+		reads := func(key string) bool {
+			_, err := client.Do(&strings.Builder{}, http.MethodGet, "box/"+key, nil)
+			return err == nil
+		}
+		for _, line := range []string{"cp -a private k", "echo more >>k"} {
+			must(t, client.Put("box/k", []byte("tagged"), "X-Amz-Tagging", "p=y"))
+			if h.run(0, "cd box; cp -a k copy; "+line); reads("copy") != before || reads("k") {
+				t.Errorf("%s, %s: an earlier copy is readable: %v, the object: %v", operator, line, reads("copy"), reads("k"))
+			}
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package e2e
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
+	h := newHistory(t)
+	old := h.mount(t).dir + "/.dfs-snapshots/s/"
+	h.run(0, `dfs trash set . off; mkdir -m700 private; mkdir open; dfs quota set private 1G; dfs quota set open 1G
+		for d in hidden shown stays p/restored; do mkdir -p $d/sub; echo old | tee $d/f $d/sub/f; done; dfs snapshot create s`)
+	closed := func(path string) string { return "cat " + old + path + " 2>&1 | grep denied" }
+	for _, step := range [][2]string{
+		{"mv hidden private", closed("hidden/f")},
+		{"rm -r private/hidden; sleep 2", closed("hidden/sub/f")}, // the leader frees what it may meanwhile
+		{"mv shown open/new; chmod 700 open/new/sub", closed("shown/sub/f") + "; cat " + old + "shown/f"},
+		{"cp -a stays private; rm -r stays", "cat " + old + "stays/sub/f"},
+		{"rm -r p/restored; dfs snapshot restore p --at s --yes; chmod 700 p/restored", closed("p/restored/f")},
+	} {
+		h.run(0, step[0])
+		h.run(1002, step[1])
+	}
+	h.run(0, "dfs snapshot restore p --at s --dry-run 2>&1 | grep 'restored gets the wider mode'")
+	h.do(t, "check")
+}
+
+func TestRemovalHidesNoProtectedFile(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir -p t/z other/z; touch t/g t/z/f; chattr +i t/z/f; "+failsWith("dfs remove t --yes", "z/f.*immutable")+"test -e t/g -a -e t/z/f",
+		"dfs remove other --yes; chattr -i t/z/f; dfs remove t --yes --wait")
+}
+
+func TestPauseOfTheLeaderEndsNoSession(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := c.mount(t), c.mount(t)
+	f, err := os.Create(a.dir + "/f")
+	must(t, err)
+	defer f.Close()
+	must(t, f.Sync())
+	worker := a.worker()
+	c.masters[0].signal(syscall.SIGSTOP)
+	time.AfterFunc(7*time.Second, func() { c.masters[0].signal(syscall.SIGCONT) })
+	_, err = f.WriteString("hello")
+	must(t, err)
+	must(t, syscall.Kill(worker, syscall.SIGSTOP))
+	time.AfterFunc(9*time.Second, func() { _ = syscall.Kill(worker, syscall.SIGCONT) }) // so the reader comes first
+	if got, err := os.ReadFile(b.dir + "/f"); string(got) != "hello" {
+		t.Errorf("the other mount reads %q: %v", got, err)
+	}
+}
