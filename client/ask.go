@@ -16,11 +16,11 @@ import (
 // messages of the masters' admin service. The leader first gets what this client has changed. It fails with EACCES if
 // the user may not read the inode, and with EOPNOTSUPP if the masters do not know the question.
 func (fs *FS) Ask(ctx context.Context, cred dfs.Cred, ino dfs.Ino, question []byte) ([]byte, error) {
-	return Order(ctx, fs, cred, ino, 0, question)
+	return fs.Order(ctx, cred, ino, 0, question)
 }
 
 // Order is FS.Ask for a question that changes a folder. The caller has checked that the user can reach both inodes.
-func Order(ctx context.Context, fs *FS, cred dfs.Cred, ino, folder dfs.Ino, question []byte) ([]byte, error) {
+func (fs *FS) Order(ctx context.Context, cred dfs.Cred, ino, folder dfs.Ino, question []byte) ([]byte, error) {
 	if err := fs.FlushInode(ctx, ino.Real()); err != nil {
 		return nil, err
 	}

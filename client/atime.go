@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/life"
+	"dfs/client/internal/queue"
+	"dfs/client/internal/session"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -34,11 +37,34 @@ const (
 //
 // mu is the last of all locks.
 type atimes struct {
+	life    *life.Life
+	link    *session.Link
+	changes *queue.Queue
+	sent    func(dfs.Ino, dfs.Time)
+
 	some atomic.Bool // there are any
 	wake wait.Kick
 
 	mu    sync.Mutex
 	times map[dfs.Ino]dfs.Time
+}
+
+// newAtimes returns an empty set. sent caches a time that the leader has got.
+func newAtimes(lf *life.Life, link *session.Link, changes *queue.Queue, sent func(dfs.Ino, dfs.Time)) *atimes {
+	return &atimes{life: lf, link: link, changes: changes, sent: sent, wake: wait.NewKick(), times: map[dfs.Ino]dfs.Time{}}
+}
+
+// note notes a read, and reports whether there was room.
+func (a *atimes) note(ino dfs.Ino, at dfs.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if _, there := a.times[ino]; !there && len(a.times) >= atimesMax {
+		return false
+	}
+	a.times[ino] = at
+	a.some.Store(true)
+	a.wake.Wake()
+	return true
 }
 
 // Accessed notes that a program reads an inode with these attributes. It reports whether that
@@ -54,16 +80,7 @@ func (fs *FS) Accessed(attr *dfs.Attr) bool {
 	if fs.cfg.Atime == Relatime && !attr.AtimeDue(at) {
 		return false
 	}
-	a := &fs.atimes
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if _, there := a.times[attr.Ino]; !there && len(a.times) >= atimesMax {
-		return false
-	}
-	a.times[attr.Ino] = at
-	a.some.Store(true)
-	a.wake.Wake()
-	return true
+	return fs.atimes.note(attr.Ino, at)
 }
 
 const atimeFresh = 12 * 60 * 60 // seconds; an access time within them is recent by any clock
@@ -102,8 +119,7 @@ func (fs *FS) accessedIno(ino dfs.Ino) bool {
 }
 
 // withAtime adds the time of the last read to attributes.
-func (fs *FS) withAtime(attr dfs.Attr) dfs.Attr {
-	a := &fs.atimes
+func (a *atimes) withAtime(attr dfs.Attr) dfs.Attr {
 	if !a.some.Load() {
 		return attr
 	}
@@ -116,24 +132,23 @@ func (fs *FS) withAtime(attr dfs.Attr) dfs.Attr {
 }
 
 // atimeLoop sends the leader the times of reads.
-func (fs *FS) atimeLoop() {
+func (a *atimes) atimeLoop() {
 	for {
 		select {
-		case <-fs.atimes.wake:
-		case <-fs.ctx.Done():
+		case <-a.wake:
+		case <-a.life.Ctx.Done():
 			return
 		}
-		fs.life.Sleep(atimeEvery)
-		if err := fs.sendAtimes(fs.ctx); err != nil && fs.ctx.Err() == nil {
-			fs.cfg.Logger.Debug("cannot send access times", "err", err)
-			fs.atimes.wake.Wake()
+		a.life.Sleep(atimeEvery)
+		if err := a.sendAtimes(a.life.Ctx); err != nil && a.life.Ctx.Err() == nil {
+			a.life.Logger.Debug("cannot send access times", "err", err)
+			a.wake.Wake()
 		}
 	}
 }
 
 // sendAtimes sends the leader the times of all reads so far.
-func (fs *FS) sendAtimes(ctx context.Context) error {
-	a := &fs.atimes
+func (a *atimes) sendAtimes(ctx context.Context) error {
 	for {
 		m := &metapb.Access{}
 		a.mu.Lock()
@@ -147,11 +162,11 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 		if len(m.Inos) == 0 {
 			return nil
 		}
-		if err := fs.changes.FlushInTime(ctx); err != nil { // the leader may not have the inodes yet
+		if err := a.changes.FlushInTime(ctx); err != nil { // the leader may not have the inodes yet
 			return err
 		}
 		// It is not sent again under another session: only the time of a read would be lost.
-		reply, err := fs.link.Mutate(ctx, fs.link.Current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
+		reply, err := a.link.Mutate(ctx, a.link.Current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
 		if err == nil {
 			err = rpc.Errno(reply.Replies[0].Errno)
 		}
@@ -159,7 +174,7 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 			return err
 		}
 		for i, ino := range m.Inos {
-			fs.sentAtime(dfs.Ino(ino), rpc.TimeFromProto(m.Times[i]))
+			a.forget(dfs.Ino(ino), rpc.TimeFromProto(m.Times[i]))
 		}
 	}
 }
@@ -178,7 +193,11 @@ func (fs *FS) sentAtime(ino dfs.Ino, at dfs.Time) {
 		in.mu.Unlock()
 		in.release()
 	}
-	a := &fs.atimes
+}
+
+// forget ends a time that the leader has now.
+func (a *atimes) forget(ino dfs.Ino, at dfs.Time) {
+	a.sent(ino, at)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.times[ino] == at {

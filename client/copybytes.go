@@ -1,11 +1,9 @@
 package client
 
 import (
-	"cmp"
 	"context"
 
 	"dfs"
-	appender "dfs/client/append"
 	"dfs/internal/format"
 	"dfs/proto/metapb"
 )
@@ -26,7 +24,7 @@ func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout d
 	for i := range list {
 		runs[i] = list[i : i+1]
 	}
-	data, err := readRuns(ctx, fs, runs)
+	data, err := fs.mover().readRuns(ctx, runs)
 	if err != nil {
 		return err
 	}
@@ -36,16 +34,7 @@ func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout d
 		return err
 	}
 	defer fs.created(cred, attr, dfs.RootIno, "", flagExcl, true).Release()
-	m, at := &mover{fs: fs}, int64(0)
-	m.file = fs.app.NewFile(attr.Ino, m)
-	for i, e := range list {
-		if data[i] != nil {
-			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: cmp.Or(layout, e.Chunk.Layout()), Area: e.Area})
-		}
-		at += int64(e.Len)
-	}
-	fs.app.Push()
-	if err := m.wait(ctx, m.file.Last()); err != nil {
+	if err := fs.mover().writeCopies(ctx, attr.Ino, list, data, layout); err != nil {
 		return err
 	}
 	return use(attr.Ino)

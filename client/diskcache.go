@@ -24,8 +24,8 @@ const (
 // DiskCache is the cache of Config.DiskCache.
 type DiskCache struct{ fetcher *fetch.Fetcher }
 
-// DiskCacheOf returns the disk cache of a client; nil if it has none.
-func DiskCacheOf(fs *FS) *DiskCache {
+// DiskCache returns the disk cache of a client; nil if it has none.
+func (fs *FS) DiskCache() *DiskCache {
 	if fs.fetcher.Disk() == nil {
 		return nil
 	}

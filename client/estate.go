@@ -44,7 +44,7 @@ type Estate struct {
 }
 
 // DirtyBytes returns Config.DirtyBytes or its default, for which a journal must have room.
-func DirtyBytes(fs *FS) int64 { return fs.cfg.DirtyBytes }
+func (fs *FS) DirtyBytes() int64 { return fs.cfg.DirtyBytes }
 
 // Heir is what the next process knows of a mount.
 type Heir struct {
@@ -69,10 +69,10 @@ type leftFile struct {
 }
 
 // PrepareEstate does what OpenEstate and Settle would wait for, while the last process still serves. It may fail: they do it then.
-func PrepareEstate(ctx context.Context, fs *FS) { _ = fs.link.Announce(ctx) }
+func (fs *FS) PrepareEstate(ctx context.Context) { _ = fs.link.Announce(ctx) }
 
 // OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued. It also gets the locks.
-func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) { return Heir{}.OpenEstate(ctx, fs) }
+func (fs *FS) OpenEstate(ctx context.Context) (*Estate, error) { return Heir{}.OpenEstate(ctx, fs) }
 
 // Receipts returns how far the kernel's requests have come, for package fuse; nil without a journal.
 func (e *Estate) Receipts() *receipt.Book { return e.receipts }
@@ -585,13 +585,13 @@ func (left *leftFile) follows(attr *dfs.Attr) bool {
 }
 
 // SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.
-func SendLocks(ctx context.Context, fs *FS) {
+func (fs *FS) SendLocks(ctx context.Context) {
 	_ = wait.Run(ctx, &fs.life.Tasks, fs.locks.SendAllLocks) // the next process tries again
 }
 
 // Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has
 // forgotten what the leases cover.
-func Abandon(fs *FS) {
+func (fs *FS) Abandon() {
 	fs.files.mu.Lock()
 	closed := fs.files.closed
 	fs.files.closed = true

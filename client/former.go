@@ -6,14 +6,15 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
 // regain requests the leases on a former inode and on those beside it. It reports whether the inode may be cached now.
-func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
-	l := fs.leases
-	if !predict.Regain.On() || !l.Valid() && !fs.link.Rest.Asleep.Load() {
+func (p *follower) regain(ctx context.Context, ino dfs.Ino) bool {
+	l := p.leases
+	if !predict.Regain.On() || !l.Valid() && !p.link.Rest.Asleep.Load() {
 		return false
 	}
 	taken := l.TakeFormer(ino)
@@ -28,17 +29,17 @@ func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
 			req.Shared = append(req.Shared, uint64(ino))
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
-	req.Session = fs.link.ID()
-	at, reply, err := query(ctx, fs, lease.Anything, metapb.MetaClient.Near, func(uint64) *metapb.NearRequest { return req })
-	if err != nil || req.Session != fs.link.ID() {
+	req.Session = p.link.ID()
+	at, reply, err := queue.Query(ctx, p.changes, lease.Anything, metapb.MetaClient.Near, func(uint64) *metapb.NearRequest { return req })
+	if err != nil || req.Session != p.link.ID() {
 		return false
 	}
 	for _, file := range reply.Files {
 		attr := rpc.AttrFromProto(file.Attr)
 		l.CacheAttr(at, &attr)
-		fs.noteAttr(attr)
+		p.noteAttr(attr)
 		if x := taken[attr.Ino]; x != nil && x.Attr.Change == attr.Change && x.Attr.Ctime == attr.Ctime {
 			l.Resume(x, at)
 		}

@@ -47,21 +47,21 @@ type FS struct {
 	memory    *budget.Budget // of dirty bytes
 
 	files     openFiles
-	near      near
+	here      changer
+	ahead     follower
 	polling   polling.Detector
-	old       snapshotCache
+	old       *snapshotCache
 	returning returnQueue
 	trashes   trashes
-	atimes    atimes
+	atimes    *atimes
 	watched   wait.Kick              // wakes reportLoop
 	estate    atomic.Pointer[Estate] // that is not settled yet
 }
 
 // openFiles has the inodes that are open or have uncommitted bytes.
 type openFiles struct {
-	flushing  wait.Kick     // wakes flushLoop
-	syncedNew atomic.Int64  // Config.Clock at the last fsync of a new file
-	leaving   atomic.Uint64 // the folder out of which the last rename has failed with EXDEV
+	flushing  wait.Kick    // wakes flushLoop
+	syncedNew atomic.Int64 // Config.Clock at the last fsync of a new file
 
 	mu         sync.RWMutex
 	inodes     map[dfs.Ino]*inode
@@ -121,7 +121,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.life.Tasks.Go(fs.recallLoop)
 	fs.life.Tasks.Go(fs.evictLoop)
 	fs.life.Tasks.Go(fs.flushLoop)
-	fs.life.Tasks.Go(fs.atimeLoop)
+	fs.life.Tasks.Go(fs.atimes.atimeLoop)
 	fs.life.Tasks.Go(fs.reportLoop)
 	return fs, nil
 }
@@ -139,7 +139,7 @@ func (fs *FS) Close() error {
 	ctx, cancel := fs.life.Bound(fs.ctx)
 	defer cancel()
 	err := fs.Sync(ctx)
-	if aerr := fs.sendAtimes(ctx); aerr != nil {
+	if aerr := fs.atimes.sendAtimes(ctx); aerr != nil {
 		fs.cfg.Logger.Debug("cannot send access times", "err", aerr)
 	}
 	fs.app.Seal()

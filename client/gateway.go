@@ -18,8 +18,8 @@ import (
 // Gateway is the session of a client as package objects uses it: without leases on files, and so without their cache.
 type Gateway struct{ fs *FS }
 
-// GatewayOf returns the Gateway of a client.
-func GatewayOf(fs *FS) Gateway { return Gateway{fs} }
+// Gateway returns the Gateway of a client.
+func (fs *FS) Gateway() Gateway { return Gateway{fs} }
 
 // Bound limits an operation to Config.OpTimeout.
 func (g Gateway) Bound(ctx context.Context) (context.Context, context.CancelFunc) {

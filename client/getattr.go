@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -19,17 +20,17 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 			}
 			continue
 		}
-		if first && (fs.awaitTurn(ctx, ino) || regain(ctx, fs, ino)) {
+		if first && (fs.awaitTurn(ctx, ino) || fs.ahead.regain(ctx, ino)) {
 			continue
 		}
 		if err := fs.awaitLeases(ctx, ino); err != nil {
 			return dfs.Attr{}, err
 		}
-		under := fs.old.begin(ctx, fs, ino)
+		under := fs.old.begin(ctx, ino)
 		attr, certain, err := fs.askAttr(ctx, ino, false)
 		if err == nil {
-			fs.old.put(fs, under, lease.NameIn{}, attr, nil)
-			err = inOwnSnapshot(fs, &attr)
+			fs.old.put(under, lease.NameIn{}, attr, nil)
+			err = fs.old.inOwnSnapshot(&attr)
 		}
 		if err != nil || certain {
 			return attr, err
@@ -41,7 +42,7 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 // With turn it requests the exclusive lease.
 func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, certain bool, err error) {
 	kept := fs.leases.KeptSerial(ino)
-	at, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+	at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
 		awaits, expects := fs.polling.Awaited(ino)
 		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn, Awaits: awaits, Expects: expects}
 	})
@@ -49,7 +50,7 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 		return dfs.Attr{}, false, err
 	}
 	if kept != 0 {
-		fs.cacheMissed(at, ino, kept, reply)
+		fs.ahead.cacheMissed(at, ino, kept, reply)
 	}
 	attr, certain := fs.withUncommitted(at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr)
 	return attr, certain, nil
@@ -57,7 +58,7 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 
 // cachedAttr returns attributes from memory, without uncommitted bytes.
 func (fs *FS) cachedAttr(ino dfs.Ino) (dfs.Attr, bool) {
-	if f := fs.old.file(snapshotLease(fs, ino), ino); f != nil {
+	if f := fs.old.file(ino); f != nil {
 		return f.attr, true
 	}
 	return fs.leases.Attr(ino)

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/internal/input"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
@@ -28,7 +29,7 @@ func unlessHidden(ino dfs.Ino) dfs.Ino {
 
 // askHidden sends a lookup whose reply has no leases.
 func (fs *FS) askHidden(ctx context.Context, about lease.Subject, req *metapb.LookupRequest) (dfs.Attr, error) {
-	_, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	_, reply, err := queue.AskFlushed(ctx, fs.changes, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		req.Session = session
 		return req
 	})
@@ -36,7 +37,7 @@ func (fs *FS) askHidden(ctx context.Context, about lease.Subject, req *metapb.Lo
 		return dfs.Attr{}, err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
-	return attr, inOwnSnapshot(fs, &attr)
+	return attr, fs.old.inOwnSnapshot(&attr)
 }
 
 func isHiddenName(name string) bool {
@@ -75,8 +76,8 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 
 // lookupInHidden is Lookup in a hidden folder.
 func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
-	if cred.Checked && servesSnapshotOf(fs, parent) {
-		return lookupInSnapshot(ctx, fs, cred, lease.NameIn{Parent: parent, Name: name})
+	if cred.Checked && fs.old.servesSnapshotOf(parent) {
+		return fs.old.lookupInSnapshot(ctx, cred, lease.NameIn{Parent: parent, Name: name})
 	}
 	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
 	about := lease.Anything
@@ -133,7 +134,7 @@ const timeName = "@2006-01-02T15:04:05.000000000Z"
 // snapshotWith asks the leader for a snapshot that may have a path. It returns a folder in it, and the rest of the path.
 func snapshotWith(ctx context.Context, fs *FS, name, path string) (top dfs.Ino, rest string, err error) {
 	folder := fs.Root().In(dfs.SlotSnapshots)
-	_, reply, err := askFlushed(ctx, fs, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	_, reply, err := queue.AskFlushed(ctx, fs.changes, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Path: []byte(path)}
 	})
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -41,16 +41,16 @@ func (in *inode) walkLocked(own *data.Requested, from, to int64, fn func(dfs.Ext
 func (in *inode) load(ctx context.Context, off int64, own *data.Requested) error {
 	small := in.small()
 	if small {
-		in.fs.near.reads.Store(nearReads)
+		in.fs.ahead.readsSmall()
 	}
-	if in.useSnapshotExtents(own) || in.useCachedExtents(off, own) || small && !in.ino.IsHidden() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
+	if in.useSnapshotExtents(own) || in.useCachedExtents(off, own) || small && !in.ino.IsHidden() && in.fs.ahead.prefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
 		return nil
 	}
 	in.mu.Lock()
 	limit, end := in.stream.Advise(off), in.extents.Next(off)
 	in.mu.Unlock()
-	under := snapshotLease(in.fs, in.ino)
-	at, reply, err := query(ctx, in.fs, lease.Subject{Ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
+	under := in.fs.old.snapshotLease(in.ino)
+	at, reply, err := queue.Query(ctx, in.fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
 		return &metapb.ExtentsRequest{Ino: uint64(in.ino), Off: uint64(off), End: uint64(end), Limit: uint32(limit), Session: session}
 	})
 	if err != nil {
@@ -59,7 +59,7 @@ func (in *inode) load(ctx context.Context, off int64, own *data.Requested) error
 	attr := rpc.AttrFromProto(reply.Attr)
 	if off == 0 && !reply.More {
 		in.fs.leases.CacheExtents(at, &attr, reply.Extents)
-		in.fs.old.put(in.fs, under, lease.NameIn{}, attr, reply.Extents)
+		in.fs.old.put(under, lease.NameIn{}, attr, reply.Extents)
 	}
 	list := rpc.ExtentsFromProto(reply.Extents)
 	in.mu.Lock()
@@ -128,7 +128,7 @@ func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 	case n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change:
 		if n.Unread {
 			n.Unread = false
-			in.fs.near.thrift.Earn(nearEarns, predict.NearMost*2)
+			in.fs.ahead.paid()
 		}
 		in.extents.Load(0, data.Forever, n.Extents)
 		own.Of(n.ExtentsOf)

@@ -2,34 +2,46 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
+	"dfs/client/internal/quota"
+	"dfs/client/internal/session"
+	"dfs/internal/polling"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
-// This file makes changes in memory, under exclusive leases. It follows the rules of package meta:
-// the leader must later get the same result. If a rule is missing here, or something is not cached,
-// ok is false, and the leader makes the change.
+// changer makes changes in memory.
+type changer struct {
+	link    *session.Link
+	leases  *lease.Table
+	changes *queue.Queue
+	grants  *quota.Grants
+	advice  *predict.Advisor // under the lock of the leases
+	polling *polling.Detector
+
+	leaving atomic.Uint64 // the folder out of which the last rename has failed with EXDEV
+}
 
 // local makes one change in memory and queues it. make changes the cached inodes and returns the
 // change, or nil if that is impossible here.
-func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Table, at dfs.Time) *queue.Change) bool {
-	l := fs.leases
-	if !fs.mayChangeHere(cred) || !l.Valid() || !fs.changes.Open() {
+func (h *changer) local(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Table, at dfs.Time) *queue.Change) bool {
+	l := h.leases
+	if !h.mayChangeHere(cred) || !l.Valid() || !h.changes.Open() {
 		return false
 	}
-	s := fs.link.Current.Load()
+	s := h.link.Current.Load()
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	if !l.Valid() || fs.link.Current.Load() != s || s.Reader.Load() {
+	if !l.Valid() || h.link.Current.Load() != s || s.Reader.Load() {
 		return false
 	}
-	at := fs.leases.Stamp(fs.link.LeaderTime())
+	at := h.leases.Stamp(h.link.LeaderTime())
 	c := make(l, at)
 	if c == nil {
 		return false
@@ -38,17 +50,17 @@ func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Table,
 	c.Mutation.Cred = rpc.CredToProto(cred)
 	c.Mutation.Time = rpc.TimeToProto(at)
 	c.Bytes += 256
-	fs.advice.ChangedHere(c.Mutation, c.Inos, c.Named)
-	fs.polling.End(predict.FolderOf(c.Mutation))
-	fs.changes.Add(c)
+	h.advice.ChangedHere(c.Mutation, c.Inos, c.Named)
+	h.polling.End(predict.FolderOf(c.Mutation))
+	h.changes.Add(c)
 	l.WakeEvictLocked()
 	return true
 }
 
 // mayChangeHere reports whether a caller's changes may be made in memory. The leader checks permissions that the
 // kernel has not checked, and refuses what a restricted session may not do.
-func (fs *FS) mayChangeHere(cred dfs.Cred) bool {
-	return cred.Checked && fs.cfg.Restrict&dfs.ReadOnly == 0
+func (h *changer) mayChangeHere(cred dfs.Cred) bool {
+	return cred.Checked && !h.link.ReadOnly
 }
 
 // time returns the leader's clock, as far as the client knows it.
@@ -69,13 +81,13 @@ func after(at dfs.Time, nodes ...*lease.Entry) bool {
 }
 
 // makeLocal is Create in memory. ungranted says that only a grant for the account of attr is missing.
-func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
-	s := fs.link.Current.Load()
+func (h *changer) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
+	s := h.link.Current.Load()
 	parent, name, typ := dfs.Ino(c.Parent), string(c.Name), c.Mode&dfs.TypeMask
 	isDir := typ == dfs.TypeDir
-	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+	ok = h.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		dir := l.Folder(parent)
-		if dir == nil || fs.link.Full.Load() || !lease.Nameable(name) || !dir.Attr.Layout.Valid() || isDir && dir.Attr.Nlink >= dfs.LinkMax || !after(at, dir) {
+		if dir == nil || h.link.Full.Load() || !lease.Nameable(name) || !dir.Attr.Layout.Valid() || isDir && dir.Attr.Nlink >= dfs.LinkMax || !after(at, dir) {
 			return nil
 		}
 		if ino, known := dir.Find(name); !known || ino != 0 {
@@ -109,10 +121,10 @@ func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (a
 				attr.Mode |= 0o2000
 			}
 		}
-		if ungranted = !fs.grants.SpendFile(attr.Account()); ungranted {
+		if ungranted = !h.grants.SpendFile(attr.Account()); ungranted {
 			return nil
 		}
-		ino, there := fs.link.TryIno(s)
+		ino, there := h.link.TryIno(s)
 		if !there {
 			return nil
 		}
@@ -136,8 +148,8 @@ func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (a
 }
 
 // removeLocal is Unlink and Rmdir in memory. gone says that the inode has no name any more.
-func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, isDir bool) (ino dfs.Ino, gone, ok bool) {
-	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+func (h *changer) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, isDir bool) (ino dfs.Ino, gone, ok bool) {
+	ok = h.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		dir := l.Folder(parent)
 		if dir == nil || !lease.Nameable(name) {
 			return nil
@@ -154,7 +166,7 @@ func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 		dirs := 0
 		if isDir {
 			// The last step of mv across a border can close old versions: see SetAttr.closes.
-			if n.Attr.Size > 0 || fs.files.leaving.Load() == uint64(parent) {
+			if n.Attr.Size > 0 || h.leaving.Load() == uint64(parent) {
 				return nil
 			}
 			op.Op = &metapb.Mutation_Rmdir{Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)}}
@@ -171,11 +183,11 @@ func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 
 // renameLocal is Rename in memory, of anything within one folder, and of anything but a folder
 // between two. victim is the inode that the new name led to before, if it has no name any more.
-func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) (moved, victim dfs.Ino, ok bool) {
+func (h *changer) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) (moved, victim dfs.Ino, ok bool) {
 	if flags&^dfs.RenameNoReplace != 0 {
 		return 0, 0, false
 	}
-	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+	ok = h.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		from, to := l.Folder(parent), l.Folder(newParent)
 		if from == nil || to == nil || !lease.Nameable(name) || !lease.Nameable(newName) {
 			return nil
@@ -231,10 +243,10 @@ func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 }
 
 // linkLocal is Link in memory.
-func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
-	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+func (h *changer) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
+	ok = h.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		dir, n := l.Folder(parent), l.Inode(ino)
-		if dir == nil || n == nil || fs.link.Full.Load() || !lease.Nameable(name) || n.Attr.IsDir() || n.Attr.Nlink == 0 || n.Attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
+		if dir == nil || n == nil || h.link.Full.Load() || !lease.Nameable(name) || n.Attr.IsDir() || n.Attr.Nlink == 0 || n.Attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
 			return nil
 		}
 		if there, known := dir.Find(name); !known || there != 0 || n.Attr.Area != dir.Attr.Area {
@@ -257,7 +269,7 @@ func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino,
 // setLocal is SetAttr in memory, of anything but the size. It calls may last, when nothing else is
 // in the way.
 func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAttr, may func() bool) (attr dfs.Attr, ok bool) {
-	ok = fs.local(nil, cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+	ok = fs.here.local(nil, cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		n := l.Inode(ino)
 		if n == nil || n.Attr.Nlink == 0 || set.Size != nil || set.Mode != nil && n.Attr.Type() == dfs.TypeLink || !after(at, n) {
 			return nil

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -47,11 +48,11 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
-		for !known && (regain(ctx, fs, parent) || regain(ctx, fs, fs.leases.Child(parent, name))) { // each inode once
+		for !known && (fs.ahead.regain(ctx, parent) || fs.ahead.regain(ctx, fs.leases.Child(parent, name))) { // each inode once
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
-		if !known && fs.prefetchNames(ctx, cred, parent) {
+		if !known && fs.ahead.prefetchNames(ctx, cred, parent) {
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
@@ -63,10 +64,10 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return attr, under, err
 		}
 	}
-	defer fs.holdTurn(parent)()
-	reads := fs.near.reads.Add(-1) >= 0
+	defer fs.ahead.holdTurn(parent)()
+	reads := fs.ahead.wantsExtents()
 	for about := (lease.Subject{Ino: parent, Name: name}); ; about = lease.Anything {
-		at, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		at, reply, err := queue.AskFlushed(ctx, fs.changes, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session, Extents: reads}
 		})
 		if reply == nil {
@@ -92,7 +93,7 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 
 // cacheLookup caches what the leader has found under a name: an inode, or the errno err.
 func (fs *FS) cacheLookup(at lease.RequestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
-	fs.countLookup(parent, reply.Cookie)
+	fs.ahead.countLookup(parent, reply.Cookie)
 	switch {
 	case !lease.Nameable(name):
 	case err == nil:

@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -14,25 +15,25 @@ func (fs *FS) askMissed(ctx context.Context, folder dfs.Ino) bool {
 	if !fs.leases.MayAskMissed(folder) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
 	_, _, err := fs.askAttr(ctx, folder, false)
 	return err == nil
 }
 
 // cacheMissed takes over the reply to a request that has named the serial of kept names.
-func (fs *FS) cacheMissed(at lease.RequestTime, folder dfs.Ino, serial uint64, reply *metapb.GetAttrReply) {
+func (p *follower) cacheMissed(at lease.RequestTime, folder dfs.Ino, serial uint64, reply *metapb.GetAttrReply) {
 	if len(reply.Leases) == 0 {
 		return // a later request may do better
 	}
-	fs.leases.ResumeNames(at, folder, serial, reply.Missed)
+	p.leases.ResumeNames(at, folder, serial, reply.Missed)
 	for _, f := range reply.Missed.GetFiles() {
 		attr := rpc.AttrFromProto(f.Attr)
-		fs.leases.CacheAttr(at, &attr)
+		p.leases.CacheAttr(at, &attr)
 		if len(f.Extents) > 0 {
-			fs.leases.CacheExtents(at, &attr, f.Extents)
+			p.leases.CacheExtents(at, &attr, f.Extents)
 		}
-		fs.noteAttr(attr)
-		fs.joinTurn(attr.Ino, folder)
+		p.noteAttr(attr)
+		p.joinTurn(attr.Ino, folder)
 	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/fetch"
+	"dfs/client/internal/life"
 	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -22,6 +24,16 @@ const (
 	extentsPage = 1024 // of one request
 	moveTries   = 16   // passes over a file that programs write meanwhile
 )
+
+// moving reads bytes, and writes them to new places.
+type moving struct {
+	life    *life.Life
+	link    *session.Link
+	fetcher *fetch.Fetcher
+	app     *appender.Appender
+}
+
+func (fs *FS) mover() *moving { return &moving{&fs.life, fs.link, fs.fetcher, fs.app} }
 
 // Convert brings the bytes of a file to a layout, and gives later writes that layout. Programs can
 // use the file meanwhile, and what they write replaces what is being moved. The file's times do not
@@ -42,11 +54,16 @@ func (fs *FS) Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progr
 			return dfs.Moved{}, err
 		}
 	}
+	return fs.mover().convertBytes(ctx, &attr, layout, progress)
+}
+
+// convertBytes passes over a file until all its bytes have a layout.
+func (mv *moving) convertBytes(ctx context.Context, attr *dfs.Attr, layout dfs.Layout, progress func(bytes uint64)) (dfs.Moved, error) {
 	var sum dfs.Moved
 	for range moveTries {
-		m := &mover{fs: fs, layout: layout, area: attr.Area, progress: progress}
-		m.file = fs.app.NewFile(ino, m)
-		err := m.all(ctx, ino)
+		m := &mover{moving: mv, layout: layout, area: attr.Area, progress: progress}
+		m.file = mv.app.NewFile(attr.Ino, m)
+		err := m.all(ctx, attr.Ino)
 		sum.Bytes, sum.Left = sum.Bytes+m.moved, m.other
 		if err != nil || m.other == 0 {
 			return sum, err
@@ -60,7 +77,7 @@ func (fs *FS) Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progr
 
 // mover brings the extents of one file to a layout, in one pass.
 type mover struct {
-	fs     *FS
+	*moving
 	layout dfs.Layout
 	area   dfs.Ino
 	file   *appender.File
@@ -104,7 +121,7 @@ func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
 		return nil
 	}
 	for off, more := uint64(0), true; more; {
-		reply, err := session.Ask(ctx, m.fs.link, metapb.MetaClient.Extents, func(uint64) *metapb.ExtentsRequest {
+		reply, err := session.Ask(ctx, m.link, metapb.MetaClient.Extents, func(uint64) *metapb.ExtentsRequest {
 			return &metapb.ExtentsRequest{Ino: uint64(ino), Off: off, Limit: extentsPage}
 		})
 		if err != nil {
@@ -134,24 +151,24 @@ func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
 
 // move reads extents and submits their bytes. seq is 0 if the bytes are somewhere else already.
 func (m *mover) move(ctx context.Context, run []dfs.FileExtent) (seq uint64, err error) {
-	data, err := m.fs.readRun(ctx, run)
+	data, err := m.readRun(ctx, run)
 	if data == nil {
 		return 0, err
 	}
 	seq = m.submit(m.layout, run, data)
-	m.fs.app.Push()
+	m.app.Push()
 	return seq, nil
 }
 
 // readRun reads extents that follow each other in a file. It returns nil, nil if the bytes are somewhere else by now.
-func (fs *FS) readRun(ctx context.Context, run []dfs.FileExtent) ([]byte, error) {
+func (mv *moving) readRun(ctx context.Context, run []dfs.FileExtent) ([]byte, error) {
 	off := run[0].Off
 	data := make([]byte, run[len(run)-1].End()-off)
 	parts := make([]fetch.Part, len(run))
 	for i, e := range run {
 		parts[i] = fetch.Part{Extent: e, Dst: data[e.Off-off : e.End()-off]}
 	}
-	if err := fs.fetcher.Fill(ctx, parts); errors.Is(err, fetch.ErrGone) {
+	if err := mv.fetcher.Fill(ctx, parts); errors.Is(err, fetch.ErrGone) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -185,7 +202,7 @@ func (m *mover) wait(ctx context.Context, seq uint64) error {
 	if seq == 0 {
 		return nil
 	}
-	ctx, cancel := m.fs.life.Bound(ctx)
+	ctx, cancel := m.life.Bound(ctx)
 	defer cancel()
 	if err := m.file.Wait(ctx, seq); err != nil {
 		m.file.Discard(err)
@@ -207,7 +224,12 @@ func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
 // Rewrite is Gather for runs of extents, each of which becomes one extent. The extents of a run follow each other in one
 // file, and have one layout and at most dfs.RecordBytes. Rewrite may leave out a run in which a program writes.
 func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
-	data, err := readRuns(ctx, fs, runs)
+	return fs.mover().rewriteRuns(ctx, runs)
+}
+
+// rewriteRuns makes one extent of each run.
+func (mv *moving) rewriteRuns(ctx context.Context, runs [][]dfs.FileExtent) error {
+	data, err := mv.readRuns(ctx, runs)
 	if err != nil {
 		return err
 	}
@@ -220,13 +242,13 @@ func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
 		e := run[0]
 		m := files[e.Ino]
 		if m == nil {
-			m = &mover{fs: fs, area: e.Area}
-			m.file = fs.app.NewFile(e.Ino, m)
+			m = &mover{moving: mv, area: e.Area}
+			m.file = mv.app.NewFile(e.Ino, m)
 			files[e.Ino] = m
 		}
 		m.submit(e.Chunk.Layout(), run, data[i])
 	}
-	fs.app.Push()
+	mv.app.Push()
 	for _, m := range files {
 		// A file that was removed meanwhile needs nothing.
 		if werr := m.wait(ctx, m.file.Last()); !errors.Is(werr, appender.ErrGone) {
@@ -237,7 +259,7 @@ func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
 }
 
 // readRuns is readRun for many runs.
-func readRuns(ctx context.Context, fs *FS, runs [][]dfs.FileExtent) ([][]byte, error) {
+func (mv *moving) readRuns(ctx context.Context, runs [][]dfs.FileExtent) ([][]byte, error) {
 	for _, run := range runs {
 		if !isRun(run) {
 			return nil, fmt.Errorf("%d extents that cannot become one: %w", len(run), dfs.EINVAL)
@@ -248,9 +270,23 @@ func readRuns(ctx context.Context, fs *FS, runs [][]dfs.FileExtent) ([][]byte, e
 	g.SetLimit(gatherAtOnce)
 	for i := range runs {
 		g.Go(func() (err error) {
-			data[i], err = fs.readRun(read, runs[i])
+			data[i], err = mv.readRun(read, runs[i])
 			return err
 		})
 	}
 	return data, g.Wait()
+}
+
+// writeCopies writes the bytes of extents one after the other into a file. With layout 0 each keeps its own.
+func (mv *moving) writeCopies(ctx context.Context, ino dfs.Ino, list []dfs.FileExtent, data [][]byte, layout dfs.Layout) error {
+	m, at := &mover{moving: mv}, int64(0)
+	m.file = mv.app.NewFile(ino, m)
+	for i, e := range list {
+		if data[i] != nil {
+			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: cmp.Or(layout, e.Chunk.Layout()), Area: e.Area})
+		}
+		at += int64(e.Len)
+	}
+	mv.app.Push()
+	return m.wait(ctx, m.file.Last())
 }

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -108,7 +109,7 @@ func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 		}
 		s := fs.link.Current.Load()
 		req := &metapb.OpenRequest{Session: uint64(s.ID), Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: predict.ExtentsOpen}
-		at, reply, err := query(ctx, fs, lease.Subject{Ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
+		at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
 		if reply == nil {
 			return err
 		}

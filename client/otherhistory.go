@@ -26,8 +26,9 @@ func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
 // ones. After a restore, it lets the files whose synced changes are lost report that.
 func (fs *FS) checkHistory(s *session.Session) error {
 	restored := uint64(s.ID)/dfs.RestoreJump != fs.link.ID()/dfs.RestoreJump
+	const atOnce = 16
 	var all errgroup.Group
-	all.SetLimit(gatherAtOnce)
+	all.SetLimit(atOnce)
 	for _, in := range fs.snapshot() {
 		all.Go(func() error { return in.checkHistory(s, restored) })
 	}

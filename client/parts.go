@@ -28,12 +28,11 @@ func newFS(cfg Config) *FS {
 	lf.Journal.Store(cfg.Journal)
 	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
 	fs.ctx = lf.Ctx
-	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
 	fs.link = session.NewLink(lf, cfg.Masters, cfg.Dialer, cfg.Host, session.Events{Expired: fs.replace, NewMap: fs.passMap, Orphans: fs.noteOrphans, Receipt: fs.receiptFor})
 	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
 	fs.kernel = kernel.New(lf, fs.leases, fs.link.LeaderTime, fs.advice.TurnWithin)
 	fs.changes = queue.New(lf, fs.link, fs.leases, queue.Events{
-		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.want,
+		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.ahead.want,
 	})
 	fs.locks = locks.NewTable(lf, fs.link, fs.leases, fs.changes, fs.loseLocksOf)
 	fs.grants = quota.New(lf, fs.link, fs.leases)
@@ -48,6 +47,9 @@ func newFS(cfg Config) *FS {
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})
+	fs.old, fs.atimes = newSnapshotCache(fs.link, fs.leases, fs.changes), newAtimes(lf, fs.link, fs.changes, fs.sentAtime)
+	fs.here = changer{link: fs.link, leases: fs.leases, changes: fs.changes, grants: fs.grants, advice: &fs.advice, polling: &fs.polling}
+	fs.ahead = follower{link: fs.link, leases: fs.leases, changes: fs.changes, fetcher: fs.fetcher, old: fs.old, advice: &fs.advice, noteAttr: fs.noteAttr}
 	return fs
 }
 

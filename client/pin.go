@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/life"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -72,7 +73,7 @@ func (fs *FS) acquire(ctx context.Context, in *inode, stripes *metapb.Stripes) (
 	l.Acquiring[in.ino]++
 	l.Mu.Unlock()
 	defer l.EndAcquiring(in.ino)
-	at, reply, err := askFlushed(ctx, fs, lease.Subject{Ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
+	at, reply, err := queue.AskFlushed(ctx, fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
 		return &metapb.AcquireRequest{Session: session, Ino: uint64(in.ino), Stripes: stripes}
 	})
 	if err != nil {

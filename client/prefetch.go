@@ -5,47 +5,55 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"dfs"
 	"dfs/client/fetch"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
-// This file requests what programs are about to need. A program that goes through the files of a
-// folder, or through files that were made one after the other, would pay a round trip for each.
-// Prefetched values need leases like all others. The leader recalls none for them (speculative
-// grants). docs/internals/leases.md has the protocol.
-
 // Bounds of requests that prefetch.
 const (
-	prefetchWait = time.Second // bound of a request in place of another one
-	listInline   = 64          // entries that are listed in place of a lookup; larger folders are listed in the background, unless their names are being changed
-	nearFirst    = 64          // inode numbers of the first request; later ones have four times as many
-	nearReads    = 8           // lookups after the read of a small file that bring extents along
-	nearEarns    = 3           // files that may be prefetched into a full cache for each one that was used
-	packedBytes  = 64 << 10    // a record may hold many files up to this size
+	listInline  = 64       // entries that are listed in place of a lookup; larger folders are listed in the background, unless their names are being changed
+	nearFirst   = 64       // inode numbers of the first request; later ones have four times as many
+	nearReads   = 8        // lookups after the read of a small file that bring extents along
+	nearEarns   = 3        // files that may be prefetched into a full cache for each one that was used
+	packedBytes = 64 << 10 // a record may hold many files up to this size
 )
 
+// follower follows the advisor.
+type follower struct {
+	link     *session.Link
+	leases   *lease.Table
+	changes  *queue.Queue
+	fetcher  *fetch.Fetcher
+	old      *snapshotCache
+	advice   *predict.Advisor // under the lock of the leases
+	noteAttr func(dfs.Attr)   // tells an open file what the leader has sent
+
+	near near
+}
+
 // countLookup tells the advisor of a lookup that the leader has answered.
-func (fs *FS) countLookup(parent dfs.Ino, cookie uint64) {
-	l := fs.leases
+func (p *follower) countLookup(parent dfs.Ino, cookie uint64) {
+	l := p.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	var f predict.LeasedFolder
 	if n := l.Entry(parent); n != nil {
 		f = predict.LeasedFolder{Leased: true, Entries: n.Attr.Size, Crowded: l.Crowded()}
 	}
-	fs.advice.LookedUp(parent, f, cookie)
+	p.advice.LookedUp(parent, f, cookie)
 }
 
-// BeginList reports whether listing a folder pays, when the client is about to look a name up
+// beginList reports whether listing a folder pays, when the client is about to look a name up
 // there. inline says that the list replaces the lookup. EndList must follow.
-func (fs *FS) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
-	l := fs.leases
+func (p *follower) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
+	l := p.leases
 	if !l.Valid() {
 		return false, false, false
 	}
@@ -59,53 +67,53 @@ func (fs *FS) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
 	if n.Cached {
 		f.Entries = n.Attr.Size
 	}
-	if !fs.advice.BeginList(parent, f) {
+	if !p.advice.BeginList(parent, f) {
 		return false, false, false
 	}
 	// A program that removes the files it goes through would change the folder during a list in the
 	// background, and nothing of that could be cached.
-	inTurn = fs.turnLeft(parent, true) > 0
+	inTurn = p.turnLeft(parent, true) > 0
 	return f.Entries <= listInline || n.Queued > 0 || inTurn, inTurn, true
 }
 
-func (fs *FS) endList(parent dfs.Ino, cookie uint64, more bool) {
-	fs.leases.Mu.Lock()
-	defer fs.leases.Mu.Unlock()
-	fs.advice.EndList(parent, cookie, more)
+func (p *follower) endList(parent dfs.Ino, cookie uint64, more bool) {
+	p.leases.Mu.Lock()
+	defer p.leases.Mu.Unlock()
+	p.advice.EndList(parent, cookie, more)
 }
 
 // prefetchNames lists a folder if a program goes through its names. It reports whether the name may
 // be cached now.
-func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
-	inline, inTurn, pays := fs.beginList(parent)
+func (p *follower) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
+	inline, inTurn, pays := p.beginList(parent)
 	if !pays {
-		return fs.prefetchNext(ctx, cred, parent)
+		return p.prefetchNext(ctx, cred, parent)
 	}
 	list := func(ctx context.Context) {
-		defer fs.endList(parent, 0, false)
+		defer p.endList(parent, 0, false)
 		for cookie, more := uint64(0), true; more && ctx.Err() == nil; {
 			// In a turn another client waits for the folder, and the leader would grant no speculative lease.
-			cookie, more = fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: !inTurn, Hint: !inTurn}, cred)
+			cookie, more = p.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: !inTurn, Hint: !inTurn}, cred)
 		}
 	}
 	if inline {
-		ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+		ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 		defer cancel()
-		defer fs.holdTurn(parent)()
+		defer p.holdTurn(parent)()
 		list(ctx) // a lookup follows if the list does not have the name
 		return true
 	}
-	if !fs.fetcher.Aside(list) {
-		fs.endList(parent, 0, false)
+	if !p.fetcher.Aside(list) {
+		p.endList(parent, 0, false)
 	}
 	return false
 }
 
 // prefetchPage caches as many entries of a folder as one reply has, as far as leases cover them. more says that there are
 // others behind next.
-func (fs *FS) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest, cred dfs.Cred) (next uint64, more bool) {
+func (p *follower) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest, cred dfs.Cred) (next uint64, more bool) {
 	req.Limit, req.Cred = listMax, rpc.CredToProto(cred)
-	_, reply, err := fs.askPage(ctx, req)
+	_, reply, err := p.askPage(ctx, req)
 	if err != nil || len(reply.Entries) == 0 {
 		return 0, false
 	}
@@ -115,21 +123,21 @@ func (fs *FS) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest, cred
 
 // prefetchNext requests the next entries of a large folder, if a program looks names up in the order of its listing.
 // It reports whether the name may be cached now.
-func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
-	l := fs.leases
+func (p *follower) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
+	l := p.leases
 	l.Mu.Lock()
 	cookie, follows := uint64(0), false
 	if n := l.Entry(parent); n != nil && !n.Recalled() {
-		cookie, follows = fs.advice.BeginPage(parent)
+		cookie, follows = p.advice.BeginPage(parent)
 	}
 	l.Mu.Unlock()
 	if !follows {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
-	cookie, more := fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true}, cred)
-	fs.endList(parent, cookie, more)
+	cookie, more := p.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true}, cred)
+	p.endList(parent, cookie, more)
 	return true
 }
 
@@ -143,6 +151,15 @@ type near struct {
 	flights []*nearFlight
 }
 
+// readsSmall notes that a program reads a small file.
+func (p *follower) readsSmall() { p.near.reads.Store(nearReads) }
+
+// wantsExtents counts a lookup, and reports whether its reply should bring the file's extents.
+func (p *follower) wantsExtents() bool { return p.near.reads.Add(-1) >= 0 }
+
+// paid notes that a program has used prefetched extents.
+func (p *follower) paid() { p.near.thrift.Earn(nearEarns, predict.NearMost*2) }
+
 // nearFlight is a request about the inode numbers [from, to).
 type nearFlight struct {
 	from, to dfs.Ino
@@ -151,25 +168,25 @@ type nearFlight struct {
 
 // prefetchNear requests the extents of a small file together with its neighbours', if a program
 // goes through them. It reports whether they may be cached now.
-func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
-	w := dfs.Ino(fs.near.streams.Advise(struct{}{}, int64(ino), predict.NearSpan, nearFirst, 4, predict.NearMost))
-	if w == 0 || !predict.Near.On() || !fs.leases.Valid() {
+func (p *follower) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
+	w := dfs.Ino(p.near.streams.Advise(struct{}{}, int64(ino), predict.NearSpan, nearFirst, 4, predict.NearMost))
+	if w == 0 || !predict.Near.On() || !p.leases.Valid() {
 		return false
 	}
-	fs.leases.Mu.Lock()
-	crowded := fs.leases.Crowded()
-	fs.leases.Mu.Unlock()
+	p.leases.Mu.Lock()
+	crowded := p.leases.Crowded()
+	p.leases.Mu.Unlock()
 	// While the cache has room, a program may still come to all of them, in any order.
-	if fs.near.thrift.Earn(1, predict.NearMost*2); crowded && !fs.near.thrift.Spend(int64(w)) {
+	if p.near.thrift.Earn(1, predict.NearMost*2); crowded && !p.near.thrift.Spend(int64(w)) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
 	from, to := ino, ino+w
-	if back := min(w/4, ino-1); !fs.leases.HasExtents(ino - 1) {
+	if back := min(w/4, ino-1); !p.leases.HasExtents(ino - 1) {
 		from, to = ino-back, to-back
 	}
-	f, mine := fs.near.begin(ino, from, to)
+	f, mine := p.near.begin(ino, from, to)
 	if !mine {
 		select {
 		case <-f.done:
@@ -177,9 +194,9 @@ func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
 		}
 		return true
 	}
-	defer fs.near.end(f)
-	if packed := fs.askNear(ctx, from, to); !crowded {
-		fs.fetcher.PrefetchPacked(packed)
+	defer p.near.end(f)
+	if packed := p.askNear(ctx, from, to); !crowded {
+		p.fetcher.PrefetchPacked(packed)
 	}
 	return true
 }
@@ -207,8 +224,8 @@ func (n *near) end(f *nearFlight) {
 }
 
 // askNear caches attributes and extents of small files. It returns the extents of those that share records.
-func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileExtent) {
-	at, reply, err := query(ctx, fs, lease.Anything, metapb.MetaClient.Near, func(session uint64) *metapb.NearRequest {
+func (p *follower) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileExtent) {
+	at, reply, err := queue.Query(ctx, p.changes, lease.Anything, metapb.MetaClient.Near, func(session uint64) *metapb.NearRequest {
 		return &metapb.NearRequest{Session: session, From: uint64(from), To: uint64(to)}
 	})
 	if err != nil { // also if the masters are too old for the request
@@ -216,16 +233,16 @@ func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileE
 	}
 	for _, f := range reply.Files {
 		attr := rpc.AttrFromProto(f.Attr)
-		fs.leases.CacheAttr(at, &attr)
-		fs.leases.CacheExtents(at, &attr, f.Extents)
-		fs.noteAttr(attr)
+		p.leases.CacheAttr(at, &attr)
+		p.leases.CacheExtents(at, &attr, f.Extents)
+		p.noteAttr(attr)
 		if attr.Size <= packedBytes {
 			for _, e := range rpc.ExtentsFromProto(f.Extents) {
 				packed = append(packed, dfs.FileExtent{Ino: attr.Ino, Extent: e})
 			}
 		}
 	}
-	l := fs.leases
+	l := p.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	for _, f := range reply.Files {

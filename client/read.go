@@ -135,7 +135,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {
-			done = in.fs.holdTurn(in.ino)
+			done = in.fs.ahead.holdTurn(in.ino)
 		}
 		err := in.fs.fetcher.Fill(ctx, parts)
 		if done(); err != nil {

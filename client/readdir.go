@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -66,7 +67,7 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 	if cookie != 0 && cred.Checked && fs.leases.HasPage(ino) {
 		req.Limit = listMax
 	}
-	at, reply, err := fs.askPage(ctx, req)
+	at, reply, err := fs.ahead.askPage(ctx, req)
 	if err != nil {
 		return Listing{}, at, err
 	}
@@ -79,28 +80,28 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 }
 
 // askPage sends a request for entries, and caches their names and attributes as far as leases cover them.
-func (fs *FS) askPage(ctx context.Context, req *metapb.ReadDirRequest) (lease.RequestTime, *metapb.ReadDirReply, error) {
+func (p *follower) askPage(ctx context.Context, req *metapb.ReadDirRequest) (lease.RequestTime, *metapb.ReadDirReply, error) {
 	request := func(session uint64) *metapb.ReadDirRequest {
 		req.Session = session
 		return req
 	}
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
-	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, fs.old.begin(ctx, fs, folder)
-	at, reply, err := query(ctx, fs, about, metapb.MetaClient.ReadDir, request)
-	if err == nil && lease.LacksChanges(fs.leases, reply.Entries) {
-		at, reply, err = query(ctx, fs, lease.Anything, metapb.MetaClient.ReadDir, request)
+	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.old.begin(ctx, folder)
+	at, reply, err := queue.Query(ctx, p.changes, about, metapb.MetaClient.ReadDir, request)
+	if err == nil && lease.LacksChanges(p.leases, reply.Entries) {
+		at, reply, err = queue.Query(ctx, p.changes, lease.Anything, metapb.MetaClient.ReadDir, request)
 	}
 	if err != nil {
 		return at, nil, err
 	}
 	for _, e := range reply.Entries {
-		fs.leases.CacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
+		p.leases.CacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
 		if e.Attr != nil {
 			attr := rpc.AttrFromProto(e.Attr)
-			fs.leases.CacheAttr(at, &attr)
-			fs.noteAttr(attr)
-			fs.old.put(fs, under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, nil)
+			p.leases.CacheAttr(at, &attr)
+			p.noteAttr(attr)
+			p.old.put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, nil)
 		}
 	}
 	return at, reply, nil

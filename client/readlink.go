@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 )
 
@@ -14,7 +15,7 @@ func (fs *FS) Readlink(ctx context.Context, ino dfs.Ino) (string, error) {
 		fs.accessedIno(ino)
 		return target, nil
 	}
-	_, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.Readlink, func(session uint64) *metapb.ReadlinkRequest {
+	_, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.Readlink, func(session uint64) *metapb.ReadlinkRequest {
 		return &metapb.ReadlinkRequest{Ino: uint64(ino), Session: session}
 	})
 	if err != nil {

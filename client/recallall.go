@@ -38,19 +38,18 @@ func (fs *FS) answerReturnUnused() { fs.returnLeases(fs.evict(fs.leases.Unused()
 // ServeOnly promises that the caller changes nothing outside a folder from now on. The leader then leaves the client alone when
 // it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place, and the client
 // caches its files.
-func ServeOnly(fs *FS, folder dfs.Ino) {
-	fs.old.top.Store(uint64(folder))
-	fs.old.topSnapshot.Store(0)
+func (fs *FS) ServeOnly(folder dfs.Ino) {
+	fs.old.serve(folder)
 	fs.link.Beating.Wake()
 }
 
 // inOwnSnapshot refuses the attributes of another snapshot while the client serves only one. A later snapshot may have got
 // the slot of a removed one.
-func inOwnSnapshot(fs *FS, a *dfs.Attr) error {
-	if !servesSnapshotOf(fs, a.Ino) {
+func (c *snapshotCache) inOwnSnapshot(a *dfs.Attr) error {
+	if !c.servesSnapshotOf(a.Ino) {
 		return nil
 	}
-	if fs.old.topSnapshot.CompareAndSwap(0, a.Change); fs.old.topSnapshot.Load() != a.Change {
+	if c.topSnapshot.CompareAndSwap(0, a.Change); c.topSnapshot.Load() != a.Change {
 		return dfs.ESTALE
 	}
 	return nil

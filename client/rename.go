@@ -38,7 +38,7 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		return &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rename{Rename: op}}, nil
 	})
 	if errors.Is(err, dfs.EXDEV) {
-		fs.files.leaving.Store(uint64(parent))
+		fs.here.leaving.Store(uint64(parent))
 	}
 	if err != nil || reply.Attr == nil {
 		return err
@@ -73,7 +73,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	}
 	var moved, victim dfs.Ino
 	try := func() (ok bool) {
-		moved, victim, ok = fs.renameLocal(ctx, cred, parent, name, newParent, newName, flags)
+		moved, victim, ok = fs.here.renameLocal(ctx, cred, parent, name, newParent, newName, flags)
 		return ok
 	}
 	if in != nil {
@@ -87,7 +87,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		}
 		return false, err
 	}
-	if in != nil && fs.passesFiles(newParent) {
+	if in != nil && fs.ahead.passesFiles(newParent) {
 		fs.app.Push() // another client is likely to wait for this name
 	}
 	if victim != 0 {

@@ -20,7 +20,7 @@ func (fs *FS) giveUp(err error) {
 		fs.leases.Detach()
 		fs.kernel.InvalidateAll()
 		fs.locks.LoseAllLocks()
-		if c := DiskCacheOf(fs); c != nil {
+		if c := fs.DiskCache(); c != nil {
 			fs.life.Tasks.Go(func() {
 				if err := c.Drop(fs.ctx); err != nil {
 					fs.cfg.Logger.Error("cannot empty the disk cache: remove its folder", "dir", fs.cfg.DiskCache, "err", err)

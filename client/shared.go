@@ -117,4 +117,4 @@ func shareMetadata(fs *FS) {
 }
 
 // HasSharedCaches reports whether a client has Config.Shared.
-func HasSharedCaches(fs *FS) bool { return fs.cfg.Shared != nil }
+func (fs *FS) HasSharedCaches() bool { return fs.cfg.Shared != nil }

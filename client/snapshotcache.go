@@ -10,6 +10,8 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -26,6 +28,10 @@ const (
 //
 // It has no folders. Their permissions follow those of today, which change without a recall of that lease.
 type snapshotCache struct {
+	link    *session.Link
+	leases  *lease.Table
+	changes *queue.Queue
+
 	top         atomic.Uint64 // see ServeOnly
 	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
 
@@ -36,6 +42,17 @@ type snapshotCache struct {
 	files map[dfs.Ino]*snapshotFile
 }
 
+// newSnapshotCache returns a cache that serves no snapshot.
+func newSnapshotCache(link *session.Link, leases *lease.Table, changes *queue.Queue) *snapshotCache {
+	return &snapshotCache{link: link, leases: leases, changes: changes}
+}
+
+// serve notes the only folder that the client serves.
+func (c *snapshotCache) serve(folder dfs.Ino) {
+	c.top.Store(uint64(folder))
+	c.topSnapshot.Store(0)
+}
+
 // snapshotFile never changes once it is cached.
 type snapshotFile struct {
 	attr    dfs.Attr
@@ -43,39 +60,39 @@ type snapshotFile struct {
 }
 
 // servesSnapshotOf reports whether an inode is in the one snapshot that the client serves.
-func servesSnapshotOf(fs *FS, ino dfs.Ino) bool {
-	top := dfs.Ino(fs.old.top.Load())
+func (c *snapshotCache) servesSnapshotOf(ino dfs.Ino) bool {
+	top := dfs.Ino(c.top.Load())
 	return ino.InSnapshot() && top.InSnapshot() && ino.Slot() == top.Slot()
 }
 
 // snapshotLease names the valid lease on the snapshot of an inode; 0: there is none.
-func snapshotLease(fs *FS, ino dfs.Ino) uint64 {
-	l := fs.leases
-	if !servesSnapshotOf(fs, ino) || !l.Valid() {
+func (c *snapshotCache) snapshotLease(ino dfs.Ino) uint64 {
+	l := c.leases
+	if !c.servesSnapshotOf(ino) || !l.Valid() {
 		return 0
 	}
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	return l.UseLocked(dfs.SnapshotLease(fs.old.topSnapshot.Load())).Name()
+	return l.UseLocked(dfs.SnapshotLease(c.topSnapshot.Load())).Name()
 }
 
 // begin comes before a request about an inode. It names the lease that covers the reply, and requests it if the client has none.
-func (c *snapshotCache) begin(ctx context.Context, fs *FS, ino dfs.Ino) uint64 {
-	if lease := snapshotLease(fs, ino); lease != 0 || !servesSnapshotOf(fs, ino) || !c.mayAsk() {
+func (c *snapshotCache) begin(ctx context.Context, ino dfs.Ino) uint64 {
+	if lease := c.snapshotLease(ino); lease != 0 || !c.servesSnapshotOf(ino) || !c.mayAsk() {
 		return lease
 	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
-	_, reply, err := query(ctx, fs, lease.Subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
-		return &metapb.GetAttrRequest{Session: session, Ino: fs.old.top.Load(), Snapshot: true}
+	_, reply, err := queue.Query(ctx, c.changes, lease.Subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+		return &metapb.GetAttrRequest{Session: session, Ino: c.top.Load(), Snapshot: true}
 	})
-	if err != nil || inOwnSnapshot(fs, new(rpc.AttrFromProto(reply.Attr))) != nil {
+	if err != nil || c.inOwnSnapshot(new(rpc.AttrFromProto(reply.Attr))) != nil {
 		return 0
 	}
-	return snapshotLease(fs, ino)
+	return c.snapshotLease(ino)
 }
 
-// MayAsk keeps the client from asking at each call: an older leader never grants the lease.
+// mayAsk keeps the client from asking at each call: an older leader never grants the lease.
 func (c *snapshotCache) mayAsk() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,8 +104,8 @@ func (c *snapshotCache) mayAsk() bool {
 }
 
 // put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
-func (c *snapshotCache) put(fs *FS, under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
-	if under == 0 || attr.IsDir() || inOwnSnapshot(fs, &attr) != nil {
+func (c *snapshotCache) put(under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	if under == 0 || attr.IsDir() || c.inOwnSnapshot(&attr) != nil {
 		return
 	}
 	c.mu.Lock()
@@ -100,7 +117,7 @@ func (c *snapshotCache) put(fs *FS, under uint64, at lease.NameIn, attr dfs.Attr
 		c.lease, c.names, c.files = under, map[lease.NameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
 	}
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(fs.leases.Metadata.Load() / snapshotFileBytes)
+	most := int(c.leases.Metadata.Load() / snapshotFileBytes)
 	for name, ino := range c.names {
 		if len(c.names) < most {
 			break
@@ -125,7 +142,8 @@ func (c *snapshotCache) put(fs *FS, under uint64, at lease.NameIn, attr dfs.Attr
 }
 
 // file returns what is cached of an inode; nil: nothing is.
-func (c *snapshotCache) file(lease uint64, ino dfs.Ino) *snapshotFile {
+func (c *snapshotCache) file(ino dfs.Ino) *snapshotFile {
+	lease := c.snapshotLease(ino)
 	if lease == 0 {
 		return nil
 	}
@@ -154,30 +172,30 @@ func (c *snapshotCache) drop(ino dfs.Ino) {
 }
 
 // lookupInSnapshot is Lookup in the one snapshot that the client serves.
-func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at lease.NameIn) (dfs.Attr, error) {
-	lease := fs.old.begin(ctx, fs, at.Parent)
-	if f, known := fs.old.lookup(lease, at); known && f == nil {
+func (c *snapshotCache) lookupInSnapshot(ctx context.Context, cred dfs.Cred, at lease.NameIn) (dfs.Attr, error) {
+	lease := c.begin(ctx, at.Parent)
+	if f, known := c.lookup(lease, at); known && f == nil {
 		return dfs.Attr{}, dfs.ENOENT
 	} else if known {
 		return f.attr, nil
 	}
-	reply, err := session.Ask(ctx, fs.link, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	reply, err := session.Ask(ctx, c.link, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(at.Parent), Name: []byte(at.Name), Cred: rpc.CredToProto(cred), Extents: lease != 0}
 	})
 	if errors.Is(err, dfs.ENOENT) {
-		fs.old.put(fs, lease, at, dfs.Attr{}, nil)
+		c.put(lease, at, dfs.Attr{}, nil)
 	}
 	if err != nil {
 		return dfs.Attr{}, err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
-	fs.old.put(fs, lease, at, attr, reply.Extents)
-	return attr, inOwnSnapshot(fs, &attr)
+	c.put(lease, at, attr, reply.Extents)
+	return attr, c.inOwnSnapshot(&attr)
 }
 
 // useSnapshotExtents is useCachedExtents for a file in a snapshot.
 func (in *inode) useSnapshotExtents(own *data.Requested) bool {
-	f := in.fs.old.file(snapshotLease(in.fs, in.ino), in.ino)
+	f := in.fs.old.file(in.ino)
 	if f == nil || f.extents == nil {
 		return false
 	}
@@ -189,6 +207,6 @@ func (in *inode) useSnapshotExtents(own *data.Requested) bool {
 }
 
 // InLeasedSnapshot reports whether a file stays in its snapshot until the Invalidator gets a dfs.SnapshotLease.
-func InLeasedSnapshot(fs *FS, file dfs.Ino) bool {
-	return fs.old.file(snapshotLease(fs, file), file) != nil
+func (fs *FS) InLeasedSnapshot(file dfs.Ino) bool {
+	return fs.old.file(file) != nil
 }

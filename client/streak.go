@@ -8,15 +8,15 @@ import (
 )
 
 // want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
-func (fs *FS) want(m *metapb.Mutation) (inos []dfs.Ino) {
+func (p *follower) want(m *metapb.Mutation) (inos []dfs.Ino) {
 	names := lease.NamesOf(m)
 	if len(names) == 0 && m.GetSetAttr() == nil {
 		return nil
 	}
-	l := fs.leases
+	l := p.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	inos, folders := fs.advice.ChangedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
+	inos, folders := p.advice.ChangedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
 	if folders {
 		for _, name := range names {
 			inos = append(inos, name.Parent)

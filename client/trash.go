@@ -8,11 +8,10 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
-
-// This file finds out whether the trash may take a file, so that only such a file is written back before its removal.
 
 // Times and bounds of what the client knows of the trash.
 const (
@@ -42,7 +41,7 @@ func (t *trashes) forgetRules() {
 }
 
 // takes returns what the trash of a folder takes. It asks the leader once in trashRuleFor.
-func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.TrashTakes {
+func (t *trashes) takes(ctx context.Context, changes *queue.Queue, folder dfs.Ino) metapb.TrashTakes {
 	t.mu.Lock()
 	if t.rules == nil || len(t.rules) >= trashKnownMax {
 		t.rules = map[dfs.Ino]knownRule{}
@@ -53,7 +52,7 @@ func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.Tras
 	if time.Now().Before(known.until) {
 		return known.takes
 	}
-	_, reply, _ := askFlushed(ctx, fs, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	_, reply, _ := queue.AskFlushed(ctx, changes, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(dfs.TrashName), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Hidden: true, TrashRule: true}
 	})
 	t.mu.Lock()
@@ -107,7 +106,7 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	}
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	if takes := fs.trashes.takes(ctx, fs, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
+	if takes := fs.trashes.takes(ctx, fs.changes, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
 		return nil
 	}
 	seq, err := in.submit(ctx)

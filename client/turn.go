@@ -16,15 +16,15 @@ const (
 	turnFlush = 400 * time.Millisecond // for the write-back of the files that go with a folder
 )
 
-// TurnLeft asks the advisor how long a recall should wait.
+// turnLeft asks the advisor how long a recall should wait.
 //
-// +checklocks:fs.leases.Mu
-func (fs *FS) turnLeft(ino dfs.Ino, queued bool) time.Duration {
-	n := fs.leases.Entry(ino)
+// +checklocks:p.leases.Mu
+func (p *follower) turnLeft(ino dfs.Ino, queued bool) time.Duration {
+	n := p.leases.Entry(ino)
 	if n == nil || !n.Writes() || n.Recalled() {
 		return 0
 	}
-	return fs.advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
+	return p.advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
 }
 
 // finishTurn waits for the end of the turn on an inode. To the leader that is a recall that takes longer to arrive.
@@ -37,7 +37,7 @@ func (r *recall) finishTurn() {
 	if n := l.Entry(r.ino); n != nil && n.Writes() {
 		fs.advice.Recalled(r.ino, awaited)
 	}
-	for left := fs.turnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.turnLeft(r.ino, r.queued) {
+	for left := fs.ahead.turnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.ahead.turnLeft(r.ino, r.queued) {
 		l.Mu.Unlock()
 		fs.life.Sleep(left)
 		l.Mu.Lock()
@@ -63,12 +63,12 @@ func (r *recall) awaitGrant() {
 }
 
 // holdTurn counts the time until done as a use of the turn on a folder, or on the folder that a file has come with.
-func (fs *FS) holdTurn(ino dfs.Ino) (done func()) {
-	l := fs.leases
+func (p *follower) holdTurn(ino dfs.Ino) (done func()) {
+	l := p.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	n := l.Entry(ino)
-	end := fs.advice.Hold(ino, n != nil && n.Leaf)
+	end := p.advice.Hold(ino, n != nil && n.Leaf)
 	if end == nil {
 		return func() {}
 	}
@@ -92,20 +92,20 @@ func turnLacks(l *lease.Table, folder dfs.Ino, name string) bool {
 }
 
 // joinTurn notes that a file has come with the lease on a folder.
-func (fs *FS) joinTurn(file, folder dfs.Ino) {
-	l := fs.leases
+func (p *follower) joinTurn(file, folder dfs.Ino) {
+	l := p.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	if l.Entry(file) != nil {
-		fs.advice.CameWith(file, folder)
+		p.advice.CameWith(file, folder)
 	}
 }
 
 // passesFiles reports whether the files that were renamed into a folder will go with its lease.
-func (fs *FS) passesFiles(folder dfs.Ino) bool {
-	fs.leases.Mu.Lock()
-	defer fs.leases.Mu.Unlock()
-	return fs.advice.Passes(folder)
+func (p *follower) passesFiles(folder dfs.Ino) bool {
+	p.leases.Mu.Lock()
+	defer p.leases.Mu.Unlock()
+	return p.advice.Passes(folder)
 }
 
 // passFiles writes back the few small files that were renamed into place in a turn, and gives up their leases as the leader wants

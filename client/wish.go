@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/predict"
 	"dfs/internal/activity"
 )
 
@@ -37,7 +38,7 @@ func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 		return false
 	}
 	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
 	// The last turn must be over, and one request serves all programs.
 	for n := l.Entry(folder); (n != nil && n.Recalled() || l.Acquiring[folder] > 0) && l.WaitLocked(ctx) == nil; {
@@ -76,9 +77,9 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 	if !turns {
 		return true
 	}
-	defer fs.holdTurn(folder)()
+	defer fs.ahead.holdTurn(folder)()
 	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
 	return (inos == nil || fs.link.AwaitInos(ctx, s, inos) == nil) && fs.changes.AwaitRoom(ctx) == nil
 }
@@ -86,7 +87,7 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 // awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
 	fs.polling.End(folder)
-	if !fs.mayChangeHere(cred) || folder.IsHidden() {
+	if !fs.here.mayChangeHere(cred) || folder.IsHidden() {
 		return false
 	}
 	l := fs.leases

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/life"
+	"dfs/client/internal/queue"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -52,7 +53,7 @@ func (fs *FS) getXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 		return nil, true, err
 	}
 	held := fs.leases.Leased(ino)
-	at, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.GetXattr, func(session uint64) *metapb.GetXattrRequest {
+	at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.GetXattr, func(session uint64) *metapb.GetXattrRequest {
 		return &metapb.GetXattrRequest{
 			Session: session, Ino: uint64(ino), Name: []byte(name), Cred: rpc.CredToProto(cred),
 		}
@@ -128,7 +129,7 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 	if fs.withoutXattrs(ino) {
 		return nil, nil
 	}
-	_, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.ListXattr, func(session uint64) *metapb.ListXattrRequest {
+	_, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.ListXattr, func(session uint64) *metapb.ListXattrRequest {
 		return &metapb.ListXattrRequest{
 			Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred),
 		}

@@ -19,13 +19,13 @@ func (fs *fileSystem) orderCache(ctx context.Context, header *gofuse.InHeader, t
 	var order diskcache.Order
 	var answer diskcache.Answer
 	var err error
-	cache := client.DiskCacheOf(fs.client)
+	cache := fs.client.DiskCache()
 	switch uid := fs.callerOf(header).UID; {
 	case json.Unmarshal([]byte(text), &order) != nil:
 		return nil, dfs.EINVAL
 	case cache == nil:
 		return json.Marshal(answer)
-	case (order.Drop || order.Pin) && (uid != 0 && uid != uint32(os.Geteuid()) || client.HasSharedCaches(fs.client)):
+	case (order.Drop || order.Pin) && (uid != 0 && uid != uint32(os.Geteuid()) || fs.client.HasSharedCaches()):
 		return nil, dfs.EPERM
 	case order.Drop:
 		err = cache.Drop(ctx)

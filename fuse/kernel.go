@@ -170,7 +170,7 @@ func (fs *fileSystem) keepInSnapshot(a *dfs.Attr) time.Duration {
 		return snapshotKeep
 	}
 	fs.lookups.lease(a.Ino) // first, so that a recall from here on finds the file
-	if !client.InLeasedSnapshot(fs.client, a.Ino) {
+	if !fs.client.InLeasedSnapshot(a.Ino) {
 		return snapshotKeep
 	}
 	fs.remember(a.Ino)

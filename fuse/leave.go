@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"dfs/client"
 )
 
 // Bounds of Leave. Other programs of the mount wait meanwhile. The next process gets the requests that take longer.
@@ -37,7 +35,7 @@ func (s *Server) Yield(ctx context.Context) error {
 	fs.markAllClean()
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
-	client.SendLocks(ctx, fs.client)
+	fs.client.SendLocks(ctx)
 	return err
 }
 
@@ -53,7 +51,7 @@ func (s *Server) Leave(ctx context.Context) error {
 	fs.markAllClean()
 	fs.state.journal.Freeze() // before requests are cancelled: the next process finishes them
 	fs.stop()
-	client.Abandon(fs.client)
+	fs.client.Abandon()
 	<-s.done
 	return err
 }

@@ -116,7 +116,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	srv, err := begin(ctx, fs, mountpoint, cfg)
 	if err != nil {
 		if again && cfg.State.journal != nil {
-			client.Abandon(cfg.FS) // the next attempt needs the journal as it is, and the open files
+			cfg.FS.Abandon() // the next attempt needs the journal as it is, and the open files
 			fs.readers.GiveUp()
 		}
 		if fs.readers.Protocol != nil {

@@ -8,7 +8,6 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"dfs"
-	"dfs/client"
 	"dfs/fuse/internal/caller"
 )
 
@@ -73,7 +72,7 @@ func (fs *fileSystem) order(ctx context.Context, header *gofuse.InHeader, word s
 	if !ok {
 		return nil, dfs.ENODATA
 	}
-	return client.Order(ctx, fs.client, cred, fs.ino(header.NodeId), x.folder, x.question)
+	return fs.client.Order(ctx, cred, fs.ino(header.NodeId), x.folder, x.question)
 }
 
 // asker returns the user whose rights the masters check, with all groups.

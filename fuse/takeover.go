@@ -161,7 +161,7 @@ func agreeOn(init, agreed []byte) {
 // openEstate opens what earlier processes have left in the journal, which may be nothing.
 func (fs *fileSystem) openEstate(ctx context.Context) (*client.Estate, error) {
 	// A mount that an older version has made may have no memory for one. To refuse would take it from its programs.
-	if _, err := fs.state.JournalFor(client.DirtyBytes(fs.client)); err != nil && !fs.state.Mounted() {
+	if _, err := fs.state.JournalFor(fs.client.DirtyBytes()); err != nil && !fs.state.Mounted() {
 		return nil, fmt.Errorf("no memory for the journal: %w", err)
 	}
 	heir := client.Heir{

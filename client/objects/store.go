@@ -57,7 +57,7 @@ type Store struct {
 
 // Start begins to use a client, right after its Dial. Close the store before the client.
 func Start(fs *client.FS) *Store {
-	s := &Store{link: client.GatewayOf(fs), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
+	s := &Store{link: fs.Gateway(), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
 	s.app = s.link.StartAppender(s.commit)
 	s.convoys.push = s.app.Push
 	return s

@@ -32,7 +32,7 @@ func (m clientMetrics) Collect(out chan<- prometheus.Metric) {
 	counter("dfs_client_appended_bytes_total", "Payload of appended records.", st.Append.Bytes)
 	counter("dfs_client_sent_bytes_total", "Payload that was sent for them, with copies and parity.", st.Append.Sent)
 	var disk diskcache.Stats
-	if c := client.DiskCacheOf(m.fs); c != nil {
+	if c := m.fs.DiskCache(); c != nil {
 		disk = c.Stats()
 	}
 	counter("dfs_client_disk_cache_hit_bytes_total", "Bytes that the disk cache has returned.", disk.Hit)

@@ -90,7 +90,7 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 	if err != nil {
 		return err
 	}
-	client.ServeOnly(fs, root)
+	fs.ServeOnly(root)
 	registry := admin.NewRegistry()
 	registry.MustRegister(clientMetrics{fs})
 	if opts.adminListen != "" {

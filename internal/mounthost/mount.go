@@ -75,7 +75,7 @@ func (h *Host) serve(ctx context.Context, spec Spec, m *mount) (err error) {
 	if m.state.Mounted() {
 		cfg.Root = m.state.Root()
 	}
-	client.ServeOnly(m.client, cfg.Root)
+	m.client.ServeOnly(cfg.Root)
 	if m.files.Device == nil {
 		if m.files.Device, err = fuse.Connect(cfg); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (m *mount) writeBack(ctx context.Context) error {
 func (m *mount) sendLocks(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writeBackMax)
 	defer cancel()
-	client.SendLocks(ctx, m.client)
+	m.client.SendLocks(ctx)
 }
 
 // close ends the session, unless the mount was left to another process. The server must have ended.

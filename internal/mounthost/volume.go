@@ -298,7 +298,7 @@ func (v *volume) takeOver(ctx context.Context, ready func()) error {
 		}
 	}()
 	if m != nil {
-		client.PrepareEstate(ctx, m.client)
+		m.client.PrepareEstate(ctx)
 	}
 	ready()
 	select {

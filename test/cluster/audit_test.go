@@ -15,7 +15,6 @@ import (
 
 	"dfs"
 	"dfs/auth"
-	"dfs/client"
 	"dfs/internal/virtualtime"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
@@ -218,7 +217,7 @@ func TestAuditLogNamesTheJobsOfUsers(t *testing.T) {
 			ControlJob: &adminpb.ControlJobRequest{Id: "clone:1", Change: adminpb.ControlJobRequest_CANCEL},
 		}})
 		c.ok(err)
-		c.ok(errorOf(client.Order(t.Context(), u.fs, ann, home.Ino, home.Ino, question)))
+		c.ok(errorOf(u.fs.Order(t.Context(), ann, home.Ino, home.Ino, question)))
 		c.jobIs("clone:1", "cancelled")
 		log := c.events()
 		for _, want := range []string{fmt.Sprintf(`job clone:1 of user 1001: "copy" in inode %d, given as "/mnt/home/copy"`, home.Ino), "job clone:1: cancel by user 1001"} {

@@ -29,7 +29,7 @@ func newSuccession(t *testing.T, c *Cluster) *succession {
 	mem, err := syscall.Mmap(-1, 0, mountjournal.Bytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
 	c.ok(err)
 	s := &succession{user: user{t, "A", nil}, c: c, mem: mem}
-	t.Cleanup(func() { client.Abandon(s.fs) })
+	t.Cleanup(func() { s.fs.Abandon() })
 	s.next(nil)()
 	return s
 }
@@ -38,7 +38,7 @@ func newSuccession(t *testing.T, c *Cluster) *succession {
 func (s *succession) next(opens []client.Adopted) (settle func() []*client.File) {
 	if s.fs != nil {
 		s.sessions = append(s.sessions, s.fs.Stats().Session)
-		client.Abandon(s.fs)
+		s.fs.Abandon()
 	}
 	ctx, cfg := s.t.Context(), s.c.clientConfig(healthyTimeout)
 	dial := cfg.Dialer
@@ -127,7 +127,7 @@ func TestBytesPassThroughATakeoverDuringAFailover(t *testing.T) {
 			s.syncs(f, []byte("o"), off)
 		}
 		s.write(f, []byte("new"), 4)
-		client.Abandon(s.fs)
+		s.fs.Abandon()
 		c.Kill(c.Leader())
 		size := make(chan uint64, 1)
 		go func() {
@@ -153,7 +153,7 @@ func TestStripesPassThroughATakeoverDuringAFailover(t *testing.T) {
 			s.write(files[i%2], want[i*record:][:record], int64(i*record))
 		}
 		is(b, "both mounts have unwritten bytes", s.fs.Unwritten() && b.fs.Unwritten(), true)
-		client.Abandon(s.fs)
+		s.fs.Abandon()
 		c.Kill(c.Leader())
 		c.ok(s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Handle: 1}})()[0].Fsync(t.Context(), false))
 		c.ok(files[1].Fsync(t.Context(), false))

@@ -100,7 +100,7 @@ func TestLeaderWithoutChunkServersHandsOverForAReplay(t *testing.T) {
 		for off := 0; off < len(data); off += 1000 {
 			a.syncs(f, data[off:off+1000], int64(off))
 		}
-		client.Abandon(a.fs)
+		a.fs.Abandon()
 		for _, s := range c.chunks {
 			p.fail(leader, s.name, pathDropsCalls)
 		}

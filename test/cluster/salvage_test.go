@@ -14,7 +14,6 @@ import (
 
 	"dfs"
 	chunkserver "dfs/chunk/server"
-	"dfs/client"
 	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
@@ -172,7 +171,7 @@ func TestRotInOneCopyLosesNoLastFsync(t *testing.T) {
 				for off := 0; off < len(data); off += 1000 {
 					a.syncs(f, data[off:off+1000], int64(off))
 				}
-				client.Abandon(a.fs)
+				a.fs.Abandon()
 				c.Kill(s.name)
 				c.whileOff([]string{"chunk-2", "chunk-3"}, func() {
 					is(a, "flips", c.rot(s.fs, path.Join(s.dir, "chunks"), data[x.record*1000:][:64]), 1)

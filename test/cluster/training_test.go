@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/client"
 	"dfs/internal/virtualtime"
 	"dfs/proto/adminpb"
 )
@@ -98,7 +97,7 @@ func TestSnapshotIsCachedUntilItLosesFiles(t *testing.T) {
 		number := c.folderSnapshot(u.find(dfs.RootIno, "set"), "s")
 		top, err := u.fs.InSnapshot(t.Context(), "s", "/set/0")
 		u.ok("find the snapshot", err)
-		client.ServeOnly(u.fs, top.Ino)
+		u.fs.ServeOnly(top.Ino)
 		for left := files; left > files-2; left-- { // the second time under another leader
 			time.Sleep(3 * time.Second)
 			first, _ := u.epoch([]dfs.Ino{top.Ino}, left, left, 1)
@@ -119,7 +118,7 @@ func TestSnapshotIsCachedUntilItLosesFiles(t *testing.T) {
 			}
 		}
 		ino := u.find(top.Ino, "0")
-		is(u, "the file is cached", client.InLeasedSnapshot(u.fs, ino), true)
+		is(u, "the file is cached", u.fs.InLeasedSnapshot(ino), true)
 		c.removeSnapshot(number)
 		u.want("stat in a removed snapshot", errorOf(u.fs.GetAttr(t.Context(), ino)), dfs.ESTALE)
 	})

@@ -49,7 +49,7 @@ func (c *Cluster) orders(fs *client.FS, cred dfs.Cred, source, folder dfs.Ino, r
 	question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_TreeJob{TreeJob: req}})
 	c.ok(err)
 	reply := &adminpb.TreeJobReply{}
-	answer, err := client.Order(c.t.Context(), fs, cred, source, folder, question)
+	answer, err := fs.Order(c.t.Context(), cred, source, folder, question)
 	c.ok(proto.Unmarshal(answer, reply))
 	return reply, err
 }

@@ -122,7 +122,7 @@ func TestPurgeTakesTreesAndEmptiesDiskCaches(t *testing.T) {
 		isEmpty := func(u user, want bool) {
 			t.Helper()
 			time.Sleep(2 * time.Second)
-			is(u, "the cache is empty", client.DiskCacheOf(u.fs).Stats().Used == 0, want)
+			is(u, "the cache is empty", u.fs.DiskCache().Stats().Used == 0, want)
 		}
 		fill := func(u user) { isEmpty(u, true); u.reads("/top/"+last, content(2, 100)); isEmpty(u, false) }
 		stopped := disk.NewMem()

@@ -30,7 +30,7 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 					a.syncs(f, data[off:off+1000], int64(off))
 				}
 				b := user{t, "B", c.Client()}
-				client.Abandon(a.fs)
+				a.fs.Abandon()
 				servers := []string{"chunk-1", "chunk-2", "chunk-3"}
 				for _, name := range servers {
 					c.Kill(name)
@@ -99,7 +99,7 @@ func scratchFile(t *testing.T, masters int) {
 			a.syncs(scratch, data[off:off+1000], int64(off))
 			a.syncs(wal, data[off:off+1000], int64(off))
 		}
-		client.Abandon(a.fs)
+		a.fs.Abandon()
 		holder := slices.MaxFunc(c.chunks, func(x, y *chunk) int { return len(x.server.Store().Chunks()) - len(y.server.Store().Chunks()) })
 		c.Kill(holder.name)
 		c.whileOff([]string{c.Leader()}, func() {})
@@ -179,7 +179,7 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 				for off := 0; off < len(data); off += 1000 {
 					a.syncs(f, data[off:off+1000], int64(off))
 				}
-				client.Abandon(a.fs)
+				a.fs.Abandon()
 				for _, name := range servers {
 					c.Kill(name)
 				}
@@ -203,7 +203,7 @@ func TestScheduleKeepsAMountedSnapshot(t *testing.T) {
 		first := c.snapshots()[0]
 		top, err := reader.InSnapshot(t.Context(), first.Name, "/")
 		c.ok(err)
-		client.ServeOnly(reader, top.Ino)
+		reader.ServeOnly(top.Ino)
 		for _, name := range []string{"all", "hourly", "daily"} {
 			c.setSetting("snapshot-keep-"+name, "1s")
 		}
@@ -235,7 +235,7 @@ func TestTakeoverDoesNotWaitForAReplay(t *testing.T) {
 				if how == "all sent" {
 					time.Sleep(time.Second)
 				}
-				client.Abandon(writer.fs)
+				writer.fs.Abandon()
 				c.whileOff([]string{"chunk-1", "chunk-2", "chunk-3"}, func() {
 					if how == "a reader" {
 						time.Sleep(time.Minute)
@@ -254,7 +254,7 @@ func TestTakeoverDoesNotWaitForAReplay(t *testing.T) {
 						}
 						time.Sleep(20 * time.Second)
 					case "the heir dies too":
-						client.Abandon(s.fs)
+						s.fs.Abandon()
 						if attr, err := b.fs.GetAttr(t.Context(), f.Ino()); err == nil {
 							t.Errorf("another mount sees %d of %d synced bytes", attr.Size, len(data))
 						}

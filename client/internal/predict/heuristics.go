@@ -1,6 +1,9 @@
 package predict
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 // Heuristic names a guess that can be switched off.
 type Heuristic string
@@ -30,3 +33,6 @@ var off string
 func (h Heuristic) On() bool {
 	return off == "" || off != "all" && !strings.Contains(","+off+",", ","+string(h)+",")
 }
+
+// Patience bounds a request that a client makes on advice, in place of the one that a program needs.
+const Patience = time.Second

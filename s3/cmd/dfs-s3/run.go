@@ -60,7 +60,7 @@ func (o *options) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if _, _, err := client.GatewayOf(c).Registered(ctx, &metapb.RegisteredRequest{}); err != nil {
+	if _, _, err := c.Gateway().Registered(ctx, &metapb.RegisteredRequest{}); err != nil {
 		return fmt.Errorf("a gateway needs masters of this version, and a token of 'dfs auth token --role s3': %w", err)
 	}
 	registry := admin.NewRegistry()
