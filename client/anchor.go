@@ -69,7 +69,7 @@ func (in *inode) queueAnchor() *anchor {
 		return nil
 	}
 	var attr dfs.Attr
-	if !fs.here.local(nil, dfs.Cred{Checked: true}, func(l *lease.Table, _ dfs.Time) *queue.Change {
+	if !fs.here.Make(nil, dfs.Cred{Checked: true}, func(l *lease.Table, _ dfs.Time) *queue.Change {
 		n := l.Inode(in.ino)
 		if n == nil || n.Attr.Nlink == 0 || n.Attr.Flags&dfs.FlagCapability != 0 || fs.link.Full.Load() {
 			return nil

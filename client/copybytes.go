@@ -24,7 +24,7 @@ func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout d
 	for i := range list {
 		runs[i] = list[i : i+1]
 	}
-	data, err := fs.mover().readRuns(ctx, runs)
+	data, err := fs.mover().ReadRuns(ctx, runs)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout d
 		return err
 	}
 	defer fs.created(cred, attr, dfs.RootIno, "", flagExcl, true).Release()
-	if err := fs.mover().writeCopies(ctx, attr.Ino, list, data, layout); err != nil {
+	if err := fs.mover().WriteCopies(ctx, attr.Ino, list, data, layout); err != nil {
 		return err
 	}
 	return use(attr.Ino)

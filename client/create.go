@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/client/internal/ahead"
 	"dfs/client/internal/data"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/session"
@@ -91,17 +92,17 @@ func (fs *FS) make(ctx context.Context, cred dfs.Cred, c *metapb.Create) (dfs.At
 func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool) {
 	fs.inTurn(ctx, cred, dfs.Ino(c.Parent), c.Open, func() bool {
 		var ungranted bool
-		attr, ok, ungranted = fs.here.makeLocal(ctx, cred, c)
-		if !ok && fs.here.mayChangeHere(cred) && turnLacks(fs.leases, dfs.Ino(c.Parent), string(c.Name)) {
+		attr, ok, ungranted = fs.here.Create(ctx, cred, c)
+		if !ok && fs.here.May(cred) && ahead.TurnLacks(fs.leases, dfs.Ino(c.Parent), string(c.Name)) {
 			brief, cancel := context.WithTimeout(ctx, predict.Patience)
 			defer cancel()
 			// A kernel looks the name up first too. After a few lookups the client lists the folder, and has all names again.
 			_, _, _ = fs.lookupReal(brief, cred, dfs.Ino(c.Parent), string(c.Name))
-			attr, ok, ungranted = fs.here.makeLocal(ctx, cred, c)
+			attr, ok, ungranted = fs.here.Create(ctx, cred, c)
 		}
 		if ungranted {
 			if _, err := fs.grants.AskGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
-				attr, ok, _ = fs.here.makeLocal(ctx, cred, c)
+				attr, ok, _ = fs.here.Create(ctx, cred, c)
 			}
 		}
 		return ok

@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/client/diskcache"
 	"dfs/client/fetch"
+	"dfs/client/internal/ahead"
 	"dfs/client/internal/data"
 	"dfs/internal/disk"
 )
@@ -92,7 +93,7 @@ func (in *inode) nextParts(ctx context.Context, off int64) (parts []fetch.Part, 
 		next = in.walkLocked(own, off, size, func(e dfs.Extent) bool {
 			more := bytes < warmBytes && len(parts) < warmExtents
 			if more {
-				parts, bytes = append(parts, fetch.Part{Extent: dfs.FileExtent{Ino: in.ino, Extent: e}, Packed: size <= packedBytes}), bytes+int(e.Len)
+				parts, bytes = append(parts, fetch.Part{Extent: dfs.FileExtent{Ino: in.ino, Extent: e}, Packed: size <= ahead.PackedBytes}), bytes+int(e.Len)
 			}
 			return more
 		})

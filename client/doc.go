@@ -25,10 +25,11 @@
 //
 //   - session: the way to the leader
 //   - lease: the protocol, and what is cached under it
-//   - queue: changes that the leader does not have yet
+//   - local, queue: changes in memory, until the leader has them
 //   - data: bytes that it does not have yet, and extents
 //   - locks, quota, kernel: what must end with a lease
-//   - predict: heuristics, which only advise
+//   - predict: heuristics, which only advise; ahead: the requests that follow the advice
+//   - snapshot, trash, atime, move: small duties with their own state
 //
 // # Locks
 //
@@ -40,7 +41,7 @@
 //
 //	File.mu > openFiles.mu > inode.mu > client/internal/lease.Table.Mu
 //	client/internal/lease.Table.Mu > client/internal/session.Session.mu, client/internal/data.ExtentCache.mu
-//	inode.mu > internal/budget.Budget.mu, atimes.mu
+//	inode.mu > internal/budget.Budget.mu, client/internal/atime.Times.mu
 //
 // The other mutexes stand alone.
 package client

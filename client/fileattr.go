@@ -55,7 +55,7 @@ func (in *inode) size() int64 { return max(int64(in.attr.Size), in.data.End) }
 func (in *inode) overlay() dfs.Attr {
 	attr := in.attr
 	in.data.Overlay(&attr)
-	return in.fs.atimes.withAtime(attr)
+	return in.fs.atimes.With(attr)
 }
 
 // cacheLeased caches attributes that were cached under a lease. The extents stay if that lease
@@ -80,7 +80,7 @@ func (in *inode) invalidate() {
 	in.mu.Unlock()
 }
 
-// noteAttr caches attributes that the leader has sent, if the inode is open or has uncommitted
+// NoteAttr caches attributes that the leader has sent, if the inode is open or has uncommitted
 // bytes.
 func (fs *FS) noteAttr(attr dfs.Attr) {
 	fs.withUncommitted(fs.leases.Now(), attr, (*inode).cacheAttr)
@@ -115,14 +115,14 @@ func (fs *FS) changed(ctx context.Context, at lease.RequestTime, attr dfs.Attr, 
 // holds.
 func (fs *FS) withUncommitted(at lease.RequestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) (_ dfs.Attr, certain bool) {
 	if !attr.IsFile() {
-		return fs.atimes.withAtime(attr), true
+		return fs.atimes.With(attr), true
 	}
 	fs.files.mu.RLock()
 	in := fs.files.inodes[attr.Ino]
 	fs.files.mu.RUnlock()
 	if in == nil {
 		// Bytes that were uncommitted then may have been committed and forgotten since.
-		return fs.atimes.withAtime(attr), !fs.leases.CommittedSince(attr.Ino, at)
+		return fs.atimes.With(attr), !fs.leases.CommittedSince(attr.Ino, at)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -12,15 +12,20 @@ import (
 	appender "dfs/client/append"
 	"dfs/client/cache"
 	"dfs/client/fetch"
+	"dfs/client/internal/ahead"
+	"dfs/client/internal/atime"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/life"
+	"dfs/client/internal/local"
 	"dfs/client/internal/locks"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
 	"dfs/client/internal/session"
+	"dfs/client/internal/snapshot"
+	"dfs/client/internal/trash"
 	"dfs/internal/budget"
 	"dfs/internal/polling"
 	"dfs/internal/wait"
@@ -47,13 +52,13 @@ type FS struct {
 	memory    *budget.Budget // of dirty bytes
 
 	files     openFiles
-	here      changer
-	ahead     follower
+	here      local.Changer
+	ahead     ahead.Follower
 	polling   polling.Detector
-	old       *snapshotCache
+	old       *snapshot.Cache
 	returning returnQueue
-	trashes   trashes
-	atimes    *atimes
+	trashes   trash.Rules
+	atimes    *atime.Times
 	watched   wait.Kick              // wakes reportLoop
 	estate    atomic.Pointer[Estate] // that is not settled yet
 }
@@ -121,7 +126,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.life.Tasks.Go(fs.recallLoop)
 	fs.life.Tasks.Go(fs.evictLoop)
 	fs.life.Tasks.Go(fs.flushLoop)
-	fs.life.Tasks.Go(fs.atimes.atimeLoop)
+	fs.life.Tasks.Go(fs.atimes.Run)
 	fs.life.Tasks.Go(fs.reportLoop)
 	return fs, nil
 }
@@ -139,7 +144,7 @@ func (fs *FS) Close() error {
 	ctx, cancel := fs.life.Bound(fs.ctx)
 	defer cancel()
 	err := fs.Sync(ctx)
-	if aerr := fs.atimes.sendAtimes(ctx); aerr != nil {
+	if aerr := fs.atimes.Send(ctx); aerr != nil {
 		fs.cfg.Logger.Debug("cannot send access times", "err", aerr)
 	}
 	fs.app.Seal()

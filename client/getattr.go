@@ -20,17 +20,17 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 			}
 			continue
 		}
-		if first && (fs.awaitTurn(ctx, ino) || fs.ahead.regain(ctx, ino)) {
+		if first && (fs.awaitTurn(ctx, ino) || fs.ahead.Regain(ctx, ino)) {
 			continue
 		}
 		if err := fs.awaitLeases(ctx, ino); err != nil {
 			return dfs.Attr{}, err
 		}
-		under := fs.old.begin(ctx, ino)
+		under := fs.old.Begin(ctx, ino)
 		attr, certain, err := fs.askAttr(ctx, ino, false)
 		if err == nil {
-			fs.old.put(under, lease.NameIn{}, attr, nil)
-			err = fs.old.inOwnSnapshot(&attr)
+			fs.old.Put(under, lease.NameIn{}, attr, nil)
+			err = fs.old.Admit(&attr)
 		}
 		if err != nil || certain {
 			return attr, err
@@ -50,7 +50,7 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 		return dfs.Attr{}, false, err
 	}
 	if kept != 0 {
-		fs.ahead.cacheMissed(at, ino, kept, reply)
+		fs.ahead.CacheMissed(at, ino, kept, reply)
 	}
 	attr, certain := fs.withUncommitted(at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr)
 	return attr, certain, nil
@@ -58,8 +58,8 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 
 // cachedAttr returns attributes from memory, without uncommitted bytes.
 func (fs *FS) cachedAttr(ino dfs.Ino) (dfs.Attr, bool) {
-	if f := fs.old.file(ino); f != nil {
-		return f.attr, true
+	if f := fs.old.File(ino); f != nil {
+		return f.Attr, true
 	}
 	return fs.leases.Attr(ino)
 }

@@ -121,7 +121,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session.Session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.ID), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.Phase.Load(), Understands: features, Top: fs.old.top.Load(), Work: fs.life.Activity.Total()}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.ID), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.Phase.Load(), Understands: features, Top: fs.old.Top.Load(), Work: fs.life.Activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}

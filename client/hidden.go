@@ -17,7 +17,7 @@ import (
 	"dfs/rpc"
 )
 
-// This file has the hidden folders of snapshots and of the trash. Only snapshotCache keeps anything of them.
+// This file has the hidden folders of snapshots and of the trash. Only snapshot.Cache keeps anything of them.
 
 // unlessHidden returns 0 for a hidden inode.
 func unlessHidden(ino dfs.Ino) dfs.Ino {
@@ -37,7 +37,7 @@ func (fs *FS) askHidden(ctx context.Context, about lease.Subject, req *metapb.Lo
 		return dfs.Attr{}, err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
-	return attr, fs.old.inOwnSnapshot(&attr)
+	return attr, fs.old.Admit(&attr)
 }
 
 func isHiddenName(name string) bool {
@@ -76,8 +76,8 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 
 // lookupInHidden is Lookup in a hidden folder.
 func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
-	if cred.Checked && fs.old.servesSnapshotOf(parent) {
-		return fs.old.lookupInSnapshot(ctx, cred, lease.NameIn{Parent: parent, Name: name})
+	if cred.Checked && fs.old.Serves(parent) {
+		return fs.old.Lookup(ctx, cred, lease.NameIn{Parent: parent, Name: name})
 	}
 	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
 	about := lease.Anything
@@ -179,4 +179,9 @@ func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation
 		fs.kernel.Invalidate(false, attr.Ino) // a program may still have it open
 	}
 	return err
+}
+
+// InLeasedSnapshot reports whether a file stays in its snapshot until the Invalidator gets a dfs.SnapshotLease.
+func (fs *FS) InLeasedSnapshot(file dfs.Ino) bool {
+	return fs.old.File(file) != nil
 }

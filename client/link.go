@@ -13,7 +13,7 @@ func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name
 	at := fs.leases.Now()
 	var attr dfs.Attr
 	if fs.inTurn(ctx, cred, parent, false, func() (ok bool) {
-		attr, ok = fs.here.linkLocal(ctx, cred, ino, parent, name)
+		attr, ok = fs.here.HardLink(ctx, cred, ino, parent, name)
 		return ok
 	}) {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil

@@ -41,15 +41,15 @@ func (in *inode) walkLocked(own *data.Requested, from, to int64, fn func(dfs.Ext
 func (in *inode) load(ctx context.Context, off int64, own *data.Requested) error {
 	small := in.small()
 	if small {
-		in.fs.ahead.readsSmall()
+		in.fs.ahead.ReadsSmall()
 	}
-	if in.useSnapshotExtents(own) || in.useCachedExtents(off, own) || small && !in.ino.IsHidden() && in.fs.ahead.prefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
+	if in.useSnapshotExtents(own) || in.useCachedExtents(off, own) || small && !in.ino.IsHidden() && in.fs.ahead.PrefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
 		return nil
 	}
 	in.mu.Lock()
 	limit, end := in.stream.Advise(off), in.extents.Next(off)
 	in.mu.Unlock()
-	under := in.fs.old.snapshotLease(in.ino)
+	under := in.fs.old.Lease(in.ino)
 	at, reply, err := queue.Query(ctx, in.fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
 		return &metapb.ExtentsRequest{Ino: uint64(in.ino), Off: uint64(off), End: uint64(end), Limit: uint32(limit), Session: session}
 	})
@@ -59,7 +59,7 @@ func (in *inode) load(ctx context.Context, off int64, own *data.Requested) error
 	attr := rpc.AttrFromProto(reply.Attr)
 	if off == 0 && !reply.More {
 		in.fs.leases.CacheExtents(at, &attr, reply.Extents)
-		in.fs.old.put(under, lease.NameIn{}, attr, reply.Extents)
+		in.fs.old.Put(under, lease.NameIn{}, attr, reply.Extents)
 	}
 	list := rpc.ExtentsFromProto(reply.Extents)
 	in.mu.Lock()
@@ -128,7 +128,7 @@ func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 	case n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change:
 		if n.Unread {
 			n.Unread = false
-			in.fs.ahead.paid()
+			in.fs.ahead.Paid()
 		}
 		in.extents.Load(0, data.Forever, n.Extents)
 		own.Of(n.ExtentsOf)
@@ -140,4 +140,17 @@ func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 	}
 	in.extentsTime = l.RequestTimeLocked()
 	return in.walkLocked(own, off, off+1, func(dfs.Extent) bool { return true }) > off
+}
+
+// useSnapshotExtents is useCachedExtents for a file in a snapshot.
+func (in *inode) useSnapshotExtents(own *data.Requested) bool {
+	f := in.fs.old.File(in.ino)
+	if f == nil || f.Extents == nil {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	own.Of(f.Attr.Change)
+	own.Load(0, data.Forever, f.Extents)
+	return in.attr.Change == f.Attr.Change
 }

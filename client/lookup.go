@@ -48,11 +48,11 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
-		for !known && (fs.ahead.regain(ctx, parent) || fs.ahead.regain(ctx, fs.leases.Child(parent, name))) { // each inode once
+		for !known && (fs.ahead.Regain(ctx, parent) || fs.ahead.Regain(ctx, fs.leases.Child(parent, name))) { // each inode once
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
-		if !known && fs.ahead.prefetchNames(ctx, cred, parent) {
+		if !known && fs.ahead.PrefetchNames(ctx, cred, parent) {
 			under = fs.NameLease(parent)
 			attr, err, known = fs.leases.Lookup(parent, name)
 		}
@@ -64,8 +64,8 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return attr, under, err
 		}
 	}
-	defer fs.ahead.holdTurn(parent)()
-	reads := fs.ahead.wantsExtents()
+	defer fs.ahead.HoldTurn(parent)()
+	reads := fs.ahead.WantsExtents()
 	for about := (lease.Subject{Ino: parent, Name: name}); ; about = lease.Anything {
 		at, reply, err := queue.AskFlushed(ctx, fs.changes, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session, Extents: reads}
@@ -93,7 +93,7 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 
 // cacheLookup caches what the leader has found under a name: an inode, or the errno err.
 func (fs *FS) cacheLookup(at lease.RequestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
-	fs.ahead.countLookup(parent, reply.Cookie)
+	fs.ahead.CountLookup(parent, reply.Cookie)
 	switch {
 	case !lease.Nameable(name):
 	case err == nil:

@@ -7,12 +7,16 @@ import (
 	appender "dfs/client/append"
 	"dfs/client/cache"
 	"dfs/client/fetch"
+	"dfs/client/internal/ahead"
+	"dfs/client/internal/atime"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/local"
 	"dfs/client/internal/locks"
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
 	"dfs/client/internal/session"
+	"dfs/client/internal/snapshot"
 	"dfs/internal/budget"
 	"dfs/internal/wait"
 )
@@ -32,7 +36,7 @@ func newFS(cfg Config) *FS {
 	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
 	fs.kernel = kernel.New(lf, fs.leases, fs.link.LeaderTime, fs.advice.TurnWithin)
 	fs.changes = queue.New(lf, fs.link, fs.leases, queue.Events{
-		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.ahead.want,
+		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.ahead.Want,
 	})
 	fs.locks = locks.NewTable(lf, fs.link, fs.leases, fs.changes, fs.loseLocksOf)
 	fs.grants = quota.New(lf, fs.link, fs.leases)
@@ -47,9 +51,9 @@ func newFS(cfg Config) *FS {
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})
-	fs.old, fs.atimes = newSnapshotCache(fs.link, fs.leases, fs.changes), newAtimes(lf, fs.link, fs.changes, fs.sentAtime)
-	fs.here = changer{link: fs.link, leases: fs.leases, changes: fs.changes, grants: fs.grants, advice: &fs.advice, polling: &fs.polling}
-	fs.ahead = follower{link: fs.link, leases: fs.leases, changes: fs.changes, fetcher: fs.fetcher, old: fs.old, advice: &fs.advice, noteAttr: fs.noteAttr}
+	fs.old, fs.atimes = snapshot.New(fs.link, fs.leases, fs.changes), atime.New(lf, fs.link, fs.changes, fs.sentAtime)
+	fs.here = local.Changer{Link: fs.link, Leases: fs.leases, Changes: fs.changes, Grants: fs.grants, Advice: &fs.advice, Polling: &fs.polling}
+	fs.ahead = ahead.Follower{Link: fs.link, Leases: fs.leases, Changes: fs.changes, Fetcher: fs.fetcher, Old: fs.old, Advice: &fs.advice, NoteAttr: fs.noteAttr}
 	return fs
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/fetch"
+	"dfs/client/internal/ahead"
 	"dfs/client/internal/data"
 )
 
@@ -85,7 +86,7 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, dfs.EIO, err) // the first errno counts, and a server's is ENOENT
 		}
 		in.fs.leases.DropExtents(in.ino)
-		in.fs.old.drop(in.ino)
+		in.fs.old.Drop(in.ino)
 		in.invalidate()
 		if try++; try > 1 {
 			in.fs.life.Sleep(serverPause)
@@ -135,7 +136,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {
-			done = in.fs.ahead.holdTurn(in.ino)
+			done = in.fs.ahead.HoldTurn(in.ino)
 		}
 		err := in.fs.fetcher.Fill(ctx, parts)
 		if done(); err != nil {
@@ -169,7 +170,7 @@ func (in *inode) planLocked(p []byte, off int64, own *data.Requested) (n int, pa
 	first[0] = data.Gap{From: 0, To: len(p)}
 	gaps := first[:]
 	gaps = in.data.Lay(gaps, p, off)
-	packed := in.attr.Size <= packedBytes
+	packed := in.attr.Size <= ahead.PackedBytes
 	for _, g := range gaps {
 		// Behind the committed size there are only holes.
 		at, to := g.From, min(off+int64(g.To), int64(in.attr.Size))

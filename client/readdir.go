@@ -4,14 +4,11 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/ahead"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
-
-// listMax is the most entries of one request.
-const listMax = 1024
 
 // Listing is a part of a folder.
 type Listing struct {
@@ -27,7 +24,7 @@ type Listing struct {
 // ReadDir lists up to limit entries behind the one with that cookie; 0 begins. With plus, each
 // entry has its Attr. A Listing may be shorter than limit before the end.
 func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, err error) {
-	limit = max(1, min(limit, listMax))
+	limit = max(1, min(limit, ahead.ListMax))
 	at := fs.leases.Now()
 	var listed lease.RequestTime
 	known := false
@@ -65,9 +62,9 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, lease.RequestTime, error) {
 	req := &metapb.ReadDirRequest{Ino: uint64(ino), Cookie: cookie, Limit: uint32(limit), Plus: plus, Cred: rpc.CredToProto(cred)}
 	if cookie != 0 && cred.Checked && fs.leases.HasPage(ino) {
-		req.Limit = listMax
+		req.Limit = ahead.ListMax
 	}
-	at, reply, err := fs.ahead.askPage(ctx, req)
+	at, reply, err := fs.ahead.AskPage(ctx, req)
 	if err != nil {
 		return Listing{}, at, err
 	}
@@ -77,34 +74,6 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 	}
 	fs.leases.CachePage(at, ino, cookie, reply)
 	return list, at, nil
-}
-
-// askPage sends a request for entries, and caches their names and attributes as far as leases cover them.
-func (p *follower) askPage(ctx context.Context, req *metapb.ReadDirRequest) (lease.RequestTime, *metapb.ReadDirReply, error) {
-	request := func(session uint64) *metapb.ReadDirRequest {
-		req.Session = session
-		return req
-	}
-	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
-	folder := dfs.Ino(req.Ino)
-	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.old.begin(ctx, folder)
-	at, reply, err := queue.Query(ctx, p.changes, about, metapb.MetaClient.ReadDir, request)
-	if err == nil && lease.LacksChanges(p.leases, reply.Entries) {
-		at, reply, err = queue.Query(ctx, p.changes, lease.Anything, metapb.MetaClient.ReadDir, request)
-	}
-	if err != nil {
-		return at, nil, err
-	}
-	for _, e := range reply.Entries {
-		p.leases.CacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
-		if e.Attr != nil {
-			attr := rpc.AttrFromProto(e.Attr)
-			p.leases.CacheAttr(at, &attr)
-			p.noteAttr(attr)
-			p.old.put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, nil)
-		}
-	}
-	return at, reply, nil
 }
 
 // CountsEachListing reports whether each listing of a folder counts as an access to it.

@@ -58,7 +58,7 @@ func (fs *FS) answer(r *metapb.Recall) {
 			fs.life.Tasks.Go(func() { fs.answerRecall(lease) })
 		}
 	case metapb.Recall_FLUSH_ALL:
-		fs.trashes.forgetRules()
+		fs.trashes.ForgetRules()
 		if r.Hold {
 			fs.link.HoldUntil.Store(fs.cfg.Clock() + int64(holdMax))
 		}

@@ -39,18 +39,6 @@ func (fs *FS) answerReturnUnused() { fs.returnLeases(fs.evict(fs.leases.Unused()
 // it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place, and the client
 // caches its files.
 func (fs *FS) ServeOnly(folder dfs.Ino) {
-	fs.old.serve(folder)
+	fs.old.Serve(folder)
 	fs.link.Beating.Wake()
-}
-
-// inOwnSnapshot refuses the attributes of another snapshot while the client serves only one. A later snapshot may have got
-// the slot of a removed one.
-func (c *snapshotCache) inOwnSnapshot(a *dfs.Attr) error {
-	if !c.servesSnapshotOf(a.Ino) {
-		return nil
-	}
-	if c.topSnapshot.CompareAndSwap(0, a.Change); c.topSnapshot.Load() != a.Change {
-		return dfs.ESTALE
-	}
-	return nil
 }

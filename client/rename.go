@@ -38,14 +38,14 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		return &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rename{Rename: op}}, nil
 	})
 	if errors.Is(err, dfs.EXDEV) {
-		fs.here.leaving.Store(uint64(parent))
+		fs.here.Leaving.Store(uint64(parent))
 	}
 	if err != nil || reply.Attr == nil {
 		return err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
 	if attr.IsDir() || flags&dfs.RenameExchange != 0 {
-		fs.trashes.forgetRules()
+		fs.trashes.ForgetRules()
 	}
 	if flags&dfs.RenameExchange == 0 {
 		fs.leases.CacheName(alone, newParent, newName, attr.Ino) // the old name stays if both names lead to one inode
@@ -73,7 +73,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	}
 	var moved, victim dfs.Ino
 	try := func() (ok bool) {
-		moved, victim, ok = fs.here.renameLocal(ctx, cred, parent, name, newParent, newName, flags)
+		moved, victim, ok = fs.here.Rename(ctx, cred, parent, name, newParent, newName, flags)
 		return ok
 	}
 	if in != nil {
@@ -87,7 +87,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		}
 		return false, err
 	}
-	if in != nil && fs.ahead.passesFiles(newParent) {
+	if in != nil && fs.ahead.PassesFiles(newParent) {
 		fs.app.Push() // another client is likely to wait for this name
 	}
 	if victim != 0 {

@@ -61,7 +61,7 @@ func restIfDue(fs *FS, s *session.Session, last *metapb.HeartbeatReply) bool {
 	beatAtRest(fs, s, last.LeaderTerm)
 	s.Phase.Add(1)
 	fs.link.Masters.Wake()
-	fs.trashes.forgetRules() // no recall has told the client of new ones
+	fs.trashes.ForgetRules() // no recall has told the client of new ones
 	return true
 }
 

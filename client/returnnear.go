@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/client/internal/ahead"
 	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 )
@@ -23,7 +24,7 @@ func (r *recall) returnNear() {
 	}
 	fs.leases.Mu.Unlock()
 	if from < to {
-		fs.returnLeases(fs.giveUpLeases(idleFiles(fs.leases, from, to), r.downgrade)...)
+		fs.returnLeases(fs.giveUpLeases(ahead.IdleFiles(fs.leases, from, to), r.downgrade)...)
 	}
 }
 
@@ -33,18 +34,6 @@ func (fs *FS) giveUpLeases(inos []dfs.Ino, downgrade bool) []*metapb.Returned {
 		return fs.share(inos)
 	}
 	return fs.evict(inos)
-}
-
-// idleFiles lists small files with numbers in [from, to) whose leases no program needs now.
-func idleFiles(l *lease.Table, from, to dfs.Ino) (list []dfs.Ino) {
-	l.Mu.Lock()
-	defer l.Mu.Unlock()
-	for ino := from; ino < to; ino++ {
-		if n := l.Entry(ino); n != nil && n.Leaf && n.Idle() && n.Attr.Size <= lease.SmallBytes {
-			list = append(list, ino)
-		}
-	}
-	return list
 }
 
 // share makes exclusive leases shared, except those on inodes in use.

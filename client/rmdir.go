@@ -17,7 +17,7 @@ func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name str
 		return fs.changeSnapshots(ctx, cred, parent, name, true)
 	}
 	if fs.inTurn(ctx, cred, parent, false, func() bool {
-		_, _, ok := fs.here.removeLocal(ctx, cred, parent, name, true)
+		_, _, ok := fs.here.Remove(ctx, cred, parent, name, true)
 		return ok
 	}) {
 		return nil

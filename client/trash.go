@@ -2,87 +2,12 @@ package client
 
 import (
 	"context"
-	"maps"
-	"sync"
-	"time"
 
 	"dfs"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
-
-// Times and bounds of what the client knows of the trash.
-const (
-	trashSlack    = 10          // seconds until a removal reaches the leader
-	trashRuleFor  = time.Second // another client may move a folder below another rule
-	trashKnownMax = 64 << 10    // folders, and names
-)
-
-// trashes is what the client knows of the trash of folders.
-type trashes struct {
-	mu       sync.Mutex
-	rules    map[dfs.Ino]knownRule
-	replaced map[lease.NameIn]int64 // when an old file has lost a name, in seconds. A file that comes there then is as old
-	pruned   int64
-}
-
-type knownRule struct {
-	takes metapb.TrashTakes
-	until time.Time
-}
-
-// forgetRules is for a new rule, or a folder in a new place.
-func (t *trashes) forgetRules() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.rules = nil
-}
-
-// takes returns what the trash of a folder takes. It asks the leader once in trashRuleFor.
-func (t *trashes) takes(ctx context.Context, changes *queue.Queue, folder dfs.Ino) metapb.TrashTakes {
-	t.mu.Lock()
-	if t.rules == nil || len(t.rules) >= trashKnownMax {
-		t.rules = map[dfs.Ino]knownRule{}
-	}
-	rules := t.rules // an answer from before forgetRules must not get into the next map
-	known := rules[folder]
-	t.mu.Unlock()
-	if time.Now().Before(known.until) {
-		return known.takes
-	}
-	_, reply, _ := queue.AskFlushed(ctx, changes, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
-		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(dfs.TrashName), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Hidden: true, TrashRule: true}
-	})
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	rules[folder] = knownRule{reply.GetTrash(), time.Now().Add(trashRuleFor)}
-	return reply.GetTrash()
-}
-
-// noteRemoval reports whether a file that is about to lose a name may be old enough for the trash. attr is nil if it is not
-// cached. The rules are those of meta/trash.go.
-func (t *trashes) noteRemoval(at lease.NameIn, attr *dfs.Attr, now int64) (old bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	old = attr == nil || min(attr.Btime.Sec, attr.Mtime.Sec) <= now-dfs.TrashAge+trashSlack || attr.Btime.Sec >= now+dfs.TrashAge-trashSlack
-	for _, name := range [...]string{at.Name, at.Name + "~"} {
-		old = old || t.replaced[lease.NameIn{Parent: at.Parent, Name: name}] >= attr.Btime.Sec-trashSlack
-	}
-	if !old {
-		return false
-	}
-	if now-t.pruned > dfs.TrashAge {
-		t.pruned = now
-		maps.DeleteFunc(t.replaced, func(_ lease.NameIn, when int64) bool { return when < now-dfs.TrashAge-trashSlack })
-	}
-	if t.replaced == nil || len(t.replaced) >= trashKnownMax {
-		t.replaced = map[lease.NameIn]int64{}
-	}
-	t.replaced[at] = now
-	return true
-}
 
 // flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
 func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
@@ -100,13 +25,13 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 		attr = new(in.attr)
 		in.mu.Unlock()
 	}
-	old := !absent && fs.trashes.noteRemoval(at, attr, fs.link.LeaderTime().Unix())
+	old := !absent && fs.trashes.NoteRemoval(at, attr, fs.link.LeaderTime().Unix())
 	if in == nil || !old && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	if takes := fs.trashes.takes(ctx, fs.changes, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
+	if takes := fs.trashes.Takes(ctx, fs.changes, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
 		return nil
 	}
 	seq, err := in.submit(ctx)

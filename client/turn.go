@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dfs"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/predict"
 	"dfs/proto/metapb"
 )
 
@@ -15,17 +13,6 @@ const (
 	turnLate  = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
 	turnFlush = 400 * time.Millisecond // for the write-back of the files that go with a folder
 )
-
-// turnLeft asks the advisor how long a recall should wait.
-//
-// +checklocks:p.leases.Mu
-func (p *follower) turnLeft(ino dfs.Ino, queued bool) time.Duration {
-	n := p.leases.Entry(ino)
-	if n == nil || !n.Writes() || n.Recalled() {
-		return 0
-	}
-	return p.advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
-}
 
 // finishTurn waits for the end of the turn on an inode. To the leader that is a recall that takes longer to arrive.
 func (r *recall) finishTurn() {
@@ -37,7 +24,7 @@ func (r *recall) finishTurn() {
 	if n := l.Entry(r.ino); n != nil && n.Writes() {
 		fs.advice.Recalled(r.ino, awaited)
 	}
-	for left := fs.ahead.turnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.ahead.turnLeft(r.ino, r.queued) {
+	for left := fs.ahead.TurnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.ahead.TurnLeft(r.ino, r.queued) {
 		l.Mu.Unlock()
 		fs.life.Sleep(left)
 		l.Mu.Lock()
@@ -60,52 +47,6 @@ func (r *recall) awaitGrant() {
 	defer cancel()
 	for overtaken() && l.WaitLocked(ctx) == nil {
 	}
-}
-
-// holdTurn counts the time until done as a use of the turn on a folder, or on the folder that a file has come with.
-func (p *follower) holdTurn(ino dfs.Ino) (done func()) {
-	l := p.leases
-	l.Mu.Lock()
-	defer l.Mu.Unlock()
-	n := l.Entry(ino)
-	end := p.advice.Hold(ino, n != nil && n.Leaf)
-	if end == nil {
-		return func() {}
-	}
-	return func() {
-		l.Mu.Lock()
-		defer l.Mu.Unlock()
-		end()
-	}
-}
-
-// turnLacks reports whether the client has a turn on a polled folder, and does not know whether a name is in it.
-func turnLacks(l *lease.Table, folder dfs.Ino, name string) bool {
-	l.Mu.Lock()
-	defer l.Mu.Unlock()
-	n := l.Entry(folder)
-	if n == nil || !n.Polled || !n.Changeable() || !lease.Nameable(name) {
-		return false
-	}
-	_, known := n.Find(name)
-	return !known
-}
-
-// joinTurn notes that a file has come with the lease on a folder.
-func (p *follower) joinTurn(file, folder dfs.Ino) {
-	l := p.leases
-	l.Mu.Lock()
-	defer l.Mu.Unlock()
-	if l.Entry(file) != nil {
-		p.advice.CameWith(file, folder)
-	}
-}
-
-// passesFiles reports whether the files that were renamed into a folder will go with its lease.
-func (p *follower) passesFiles(folder dfs.Ino) bool {
-	p.leases.Mu.Lock()
-	defer p.leases.Mu.Unlock()
-	return p.advice.Passes(folder)
 }
 
 // passFiles writes back the few small files that were renamed into place in a turn, and gives up their leases as the leader wants

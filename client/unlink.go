@@ -17,7 +17,7 @@ func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		return err
 	}
 	if fs.inTurn(ctx, cred, parent, false, func() bool {
-		ino, gone, ok := fs.here.removeLocal(ctx, cred, parent, name, false)
+		ino, gone, ok := fs.here.Remove(ctx, cred, parent, name, false)
 		if ok && gone {
 			fs.discard(ino)
 		}

@@ -77,7 +77,7 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 	if !turns {
 		return true
 	}
-	defer fs.ahead.holdTurn(folder)()
+	defer fs.ahead.HoldTurn(folder)()
 	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
@@ -87,7 +87,7 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 // awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
 	fs.polling.End(folder)
-	if !fs.here.mayChangeHere(cred) || folder.IsHidden() {
+	if !fs.here.May(cred) || folder.IsHidden() {
 		return false
 	}
 	l := fs.leases

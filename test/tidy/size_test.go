@@ -14,7 +14,7 @@ const linesMax = 7_000
 // largePackages have bounds of their own. Lower a bound after each cut, and never raise one.
 var largePackages = map[string]int{
 	"meta":        15_000,
-	"client":      11_400,
+	"client":      10_000,
 	"cmd/dfs":     9_500,
 	"meta/server": 9_500,
 	"fuse":        7_400,

@@ -1,4 +1,4 @@
-package client
+package ahead
 
 import (
 	"dfs"
@@ -7,16 +7,28 @@ import (
 	"dfs/proto/metapb"
 )
 
-// want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
-func (p *follower) want(m *metapb.Mutation) (inos []dfs.Ino) {
+// IdleFiles lists small files with numbers in [from, to) whose leases no program needs now.
+func IdleFiles(l *lease.Table, from, to dfs.Ino) (list []dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for ino := from; ino < to; ino++ {
+		if n := l.Entry(ino); n != nil && n.Leaf && n.Idle() && n.Attr.Size <= lease.SmallBytes {
+			list = append(list, ino)
+		}
+	}
+	return list
+}
+
+// Want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
+func (p *Follower) Want(m *metapb.Mutation) (inos []dfs.Ino) {
 	names := lease.NamesOf(m)
 	if len(names) == 0 && m.GetSetAttr() == nil {
 		return nil
 	}
-	l := p.leases
+	l := p.Leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	inos, folders := p.advice.ChangedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
+	inos, folders := p.Advice.ChangedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
 	if folders {
 		for _, name := range names {
 			inos = append(inos, name.Parent)

@@ -1,0 +1,66 @@
+package ahead
+
+import (
+	"time"
+
+	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
+)
+
+// TurnLeft asks the advisor how long a recall should wait.
+//
+// +checklocks:p.leases.Mu
+func (p *Follower) TurnLeft(ino dfs.Ino, queued bool) time.Duration {
+	n := p.Leases.Entry(ino)
+	if n == nil || !n.Writes() || n.Recalled() {
+		return 0
+	}
+	return p.Advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
+}
+
+// HoldTurn counts the time until done as a use of the turn on a folder, or on the folder that a file has come with.
+func (p *Follower) HoldTurn(ino dfs.Ino) (done func()) {
+	l := p.Leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(ino)
+	end := p.Advice.Hold(ino, n != nil && n.Leaf)
+	if end == nil {
+		return func() {}
+	}
+	return func() {
+		l.Mu.Lock()
+		defer l.Mu.Unlock()
+		end()
+	}
+}
+
+// TurnLacks reports whether the client has a turn on a polled folder, and does not know whether a name is in it.
+func TurnLacks(l *lease.Table, folder dfs.Ino, name string) bool {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(folder)
+	if n == nil || !n.Polled || !n.Changeable() || !lease.Nameable(name) {
+		return false
+	}
+	_, known := n.Find(name)
+	return !known
+}
+
+// joinTurn notes that a file has come with the lease on a folder.
+func (p *Follower) joinTurn(file, folder dfs.Ino) {
+	l := p.Leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if l.Entry(file) != nil {
+		p.Advice.CameWith(file, folder)
+	}
+}
+
+// PassesFiles reports whether the files that were renamed into a folder will go with its lease.
+func (p *Follower) PassesFiles(folder dfs.Ino) bool {
+	p.Leases.Mu.Lock()
+	defer p.Leases.Mu.Unlock()
+	return p.Advice.Passes(folder)
+}
