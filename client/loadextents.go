@@ -99,11 +99,7 @@ func (in *inode) keepExtentsLocked() {
 	if n == nil || n.Recalled() || !n.Cached || n.Queued > 0 || n.Attr.Change != in.attr.Change {
 		return
 	}
-	if n.Closed == nil || n.ClosedOf != n.Attr.Change {
-		n.Closed.Reset()
-		n.Closed, n.ClosedOf = in.fs.extents.NewFile(), n.Attr.Change
-	}
-	n.Closed.Take(in.extents)
+	n.Extents.Take(n.Attr.Change, in.extents)
 }
 
 // useCachedExtents takes over extents that leases has, and reports whether it had some. It holds in.mu for that, so
@@ -121,22 +117,12 @@ func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 	if n == nil || n.Recalled() || !n.Cached || !n.Usable() || n.Attr.Change != in.attr.Change {
 		return false
 	}
-	closed := n.Closed
-	n.Closed = nil
-	defer closed.Reset()
-	switch {
-	case n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change:
-		if n.Unread {
-			n.Unread = false
-			in.fs.ahead.Paid()
-		}
-		in.extents.Load(0, data.Forever, n.Extents)
-		own.Of(n.ExtentsOf)
-		own.Load(0, data.Forever, n.Extents)
-	case closed != nil && n.ClosedOf == n.Attr.Change:
-		in.extents.Take(closed)
-	default:
+	if !n.Extents.Give(n.Attr.Change, in.extents, own) {
 		return false
+	}
+	if n.Unread {
+		n.Unread = false
+		in.fs.ahead.Paid()
 	}
 	in.extentsTime = l.RequestTimeLocked()
 	return in.walkLocked(own, off, off+1, func(dfs.Extent) bool { return true }) > off
@@ -145,12 +131,10 @@ func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 // useSnapshotExtents is useCachedExtents for a file in a snapshot.
 func (in *inode) useSnapshotExtents(own *data.Requested) bool {
 	f := in.fs.old.File(in.ino)
-	if f == nil || f.Extents == nil {
+	if f == nil {
 		return false
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	own.Of(f.Attr.Change)
-	own.Load(0, data.Forever, f.Extents)
-	return in.attr.Change == f.Attr.Change
+	return f.Extents.Lend(in.attr.Change, own)
 }

@@ -72,7 +72,7 @@ func (l *Table) replace(next func(old map[dfs.Ino]*Entry)) (dropped []dfs.Ino) {
 	l.on.AllEnded()
 	for _, n := range old {
 		n.step(stepEnd)
-		n.Closed.Reset()
+		n.Extents.Release()
 	}
 	next(old)
 	l.News.Wake()

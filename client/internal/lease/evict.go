@@ -128,7 +128,7 @@ func (l *Table) RemoveLocked(n *Entry, serial uint64) {
 	l.names -= len(n.Names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.Ino)
-	n.Closed.Reset()
+	n.Extents.Release()
 }
 
 const ReturnsMax = 8 << 10 // in one request

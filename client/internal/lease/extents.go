@@ -2,6 +2,7 @@ package lease
 
 import (
 	"dfs"
+	"dfs/client/internal/data"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -20,7 +21,7 @@ func (l *Table) CacheExtents(at RequestTime, attr *dfs.Attr, list []*metapb.Exte
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	if n := l.inodes[attr.Ino]; n != nil && l.cacheable(attr.Ino, at) && n.Cached && n.Attr.Change == attr.Change && n.Queued == 0 {
-		n.Extents, n.ExtentsOf = rpc.ExtentsFromProto(list), attr.Change
+		n.Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(list))
 	}
 }
 
@@ -29,8 +30,8 @@ func (l *Table) DropExtents(ino dfs.Ino) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	if n := l.inodes[ino]; n != nil {
-		n.Extents, n.ExtentsOf = nil, 0
-		n.Closed.Reset()
+		n.Extents.Release()
+		n.Extents = data.Kept{}
 	}
 }
 
@@ -39,5 +40,5 @@ func (l *Table) HasExtents(ino dfs.Ino) bool {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	n := l.inodes[ino]
-	return n != nil && n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change
+	return n != nil && n.Extents.IsWhole(n.Attr.Change)
 }

@@ -84,8 +84,9 @@ func (l *Table) Resume(x *Entry, at RequestTime) {
 	for name, ino := range x.Names {
 		l.SetName(n, name, ino)
 	}
-	if n.target = cmp.Or(n.target, x.target); n.ExtentsOf == 0 {
-		n.Extents, n.ExtentsOf = x.Extents, x.ExtentsOf
+	if n.target = cmp.Or(n.target, x.target); x.Extents.IsWhole(n.Attr.Change) && !n.Extents.IsWhole(n.Attr.Change) {
+		n.Extents.Release()
+		n.Extents = x.Extents
 	}
 	l.WakeEvictLocked()
 }

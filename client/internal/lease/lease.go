@@ -107,17 +107,14 @@ type Entry struct {
 	LocksUnsent   bool       // the leader does not have all locks that programs of this client have
 
 	// What it covers.
-	Cached    bool               // attr is set
-	Leaf      bool               // it is no folder; this holds also while attr is not cached
-	Attr      dfs.Attr           // with all queued changes, without uncommitted bytes
-	Names     map[string]dfs.Ino // cached names in a folder; 0: the name is absent
-	entries   int                // names that are not absent
-	target    string             // of a symlink; empty: not cached
-	Extents   []dfs.Extent       // all extents of a small file
-	ExtentsOf uint64             // the Attr.Change that they are of; 0: not cached
-	Unread    bool               // they were prefetched, and no program has used them yet
-	Closed    *data.FileExtents  // of a file that is not open; may be nil
-	ClosedOf  uint64             // the Attr.Change that they are of
+	Cached  bool               // attr is set
+	Leaf    bool               // it is no folder; this holds also while attr is not cached
+	Attr    dfs.Attr           // with all queued changes, without uncommitted bytes
+	Names   map[string]dfs.Ino // cached names in a folder; 0: the name is absent
+	entries int                // names that are not absent
+	target  string             // of a symlink; empty: not cached
+	Extents data.Kept
+	Unread  bool // they were prefetched, and no program has used them yet
 
 	// What the kernel has got under it.
 	Opened     bool     // it was opened under this lease, so the kernel's pages are valid

@@ -74,7 +74,7 @@ func (n *Entry) Recalled() bool { return n.recalls > 0 }
 
 // stale returns a copy of what stays right while the inode's version does.
 func (n *Entry) stale(names map[string]dfs.Ino) *Entry {
-	x := &Entry{Ino: n.Ino, last: n.last, Attr: n.Attr, Names: names, entries: n.entries, target: n.target, Extents: n.Extents, ExtentsOf: n.ExtentsOf}
+	x := &Entry{Ino: n.Ino, last: n.last, Attr: n.Attr, Names: names, entries: n.entries, target: n.target, Extents: n.Extents.Small()}
 	x.step(stepKeep)
 	return x
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
@@ -55,7 +56,7 @@ func (c *Cache) Serve(folder dfs.Ino) {
 // File never changes once it is cached.
 type File struct {
 	Attr    dfs.Attr
-	Extents []dfs.Extent // all of them; nil: not cached
+	Extents data.Kept
 }
 
 // Serves reports whether an inode is in the one snapshot that the client serves.
@@ -146,7 +147,8 @@ func (c *Cache) Put(under uint64, at lease.NameIn, attr dfs.Attr, extents []*met
 		c.names[at] = attr.Ino
 	}
 	if small := len(extents) > 0 && len(extents) <= lease.SmallExtents; small {
-		c.files[attr.Ino] = &File{attr, rpc.ExtentsFromProto(extents)}
+		c.files[attr.Ino] = &File{Attr: attr}
+		c.files[attr.Ino].Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(extents))
 	} else if attr.Ino != 0 && c.files[attr.Ino] == nil {
 		c.files[attr.Ino] = &File{Attr: attr}
 	}
