@@ -18,6 +18,8 @@ existingSecret: ""
 cluster:
   # One folder for each disk, the same on all nodes. With it the chart runs a cluster, in the network of the nodes.
   disks: []
+  # Folders that an upgrade may take out of `disks`. Their copies are rebuilt node by node, and data with a single copy on them is lost.
+  droppedDisks: []
   # 1, 3 or 5. The operator gives their nodes the label `DRIVER/master=true`, and spreads them over zones. Nodes that you have labelled count.
   masters: 3
   # The data folder of a master. Choose a fast disk. Empty: `master` on the first disk. An upgrade cannot change it.

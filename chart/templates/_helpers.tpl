@@ -8,11 +8,20 @@
 {{ regexSplit "[,\\s]+" (join "," .) -1 | compact | join "," }}
 {{- end }}
 
-{{/* dfs.disks prints the folders of cluster.disks as a JSON list. */}}
-{{- define "dfs.disks" -}}
+{{/* dfs.folders prints a list of folders, or text with commas, as a JSON list. */}}
+{{- define "dfs.folders" -}}
 {{- $disks := list }}
-{{- range join "," .Values.cluster.disks | splitList "," }}{{ with trim . }}{{ $disks = append $disks (clean .) }}{{ end }}{{ end }}
+{{- range join "," . | splitList "," }}{{ with trim . }}{{ $disks = append $disks (clean .) }}{{ end }}{{ end }}
 {{- toJson $disks }}
+{{- end }}
+
+{{- define "dfs.disks" -}}
+{{ include "dfs.folders" .Values.cluster.disks }}
+{{- end }}
+
+{{/* dfs.namedDisks prints, with commas, the disks that the values keep or give up on purpose. */}}
+{{- define "dfs.namedDisks" -}}
+{{ concat (include "dfs.disks" . | fromJsonArray) (.Values.cluster.droppedDisks | default list | include "dfs.folders" | fromJsonArray) | join "," }}
 {{- end }}
 
 {{/* dfs.own is not empty if the chart runs the cluster. */}}
@@ -63,6 +72,8 @@ annotations:
   dfs.io/state-dir: {{ include "dfs.stateDir" $ | quote }}
   {{- if include "dfs.own" $ }}
   dfs.io/master-dir: {{ include "dfs.masterDir" $ | quote }}
+  dfs.io/disks: {{ include "dfs.disks" $ | fromJsonArray | join "," | quote }}
+  dfs.io/named-disks: {{ include "dfs.namedDisks" $ | quote }}
   dfs.io/programs: {{ list (include "dfs.image" $) (include "dfs.memory" (list $ "master")) $cluster.masterArgs $cluster.chunkArgs | toJson | sha256sum | trunc 12 | quote }}
   {{- end }}
 {{- end }}

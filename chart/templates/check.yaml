@@ -69,6 +69,11 @@
       {{- fail (printf "the folder of the masters cannot change, also not by a new first disk: set cluster.masterDir=%s" .hostPath.path) }}
     {{- end }}
   {{- end }}
+  {{- range lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-chunk" .Release.Name) | dig "spec" "template" "spec" "volumes" list }}
+    {{- if and (hasPrefix "disk-" .name) (not (include "dfs.namedDisks" $ | splitList "," | has (dir .hostPath.path))) }}
+      {{- fail (printf "cluster.disks lacks %s: to give up its data, name it in cluster.droppedDisks" (dir .hostPath.path)) }}
+    {{- end }}
+  {{- end }}
   {{- $nodes := (lookup "v1" "Node" "" "").items | default list }}
   {{- $label := printf "%s/master" .Values.driver }}
   {{- $labelled := 0 }}

@@ -22,6 +22,10 @@ spec:
       messageExpression: "'{{ $message }}' + string(variables.was['{{ $key }}'])"
     {{- end }}
     - expression: >-
+        !('dfs.io/disks' in variables.was && 'dfs.io/named-disks' in variables.now) ||
+        string(variables.was['dfs.io/disks']).split(',').all(disk, disk in string(variables.now['dfs.io/named-disks']).split(','))
+      messageExpression: "'cluster.disks lacks one of ' + string(variables.was['dfs.io/disks']) + ': to give up its data, name it in cluster.droppedDisks'"
+    - expression: >-
         !('dfs.io/voters' in variables.was) || dyn(object.spec).replicas >= dyn(oldObject.spec).replicas ||
         dyn(object.spec).replicas >= int(variables.was['dfs.io/voters'])
       message: >-

@@ -106,6 +106,8 @@ step_gitops() {
   running a
   before=$(servers)
   fails 'less than the number of masters' synchronize --set cluster.masters=1
+  fails 'name it in cluster.droppedDisks' synchronize --set 'cluster.disks={/srv/dfs,/srv/typo}'
+  render --set 'cluster.disks={/srv/dfs},cluster.droppedDisks={/srv/second}' | kubectl apply --server-side --force-conflicts --dry-run=server --filename - >/dev/null
   fails 'stateDir and driver cannot change' synchronize --set node.stateDir=/var/lib/other
   fails 'set cluster.masterDir=/srv/dfs/master' synchronize --set 'cluster.disks={/srv/new,/srv/dfs,/srv/second}'
   all_ready

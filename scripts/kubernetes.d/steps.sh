@@ -75,6 +75,7 @@ step_install() {
     expect "zone of $name" "$(jq -r --arg name "$name" '.servers[] | select(.name == $name).zone' <<<"$status")" "zone-${name#node-}"
   done
   fails 'cannot change' chart upgrade dfs storage --reuse-values --dry-run=server --set node.stateDir=/var/lib/other
+  fails 'lacks /srv/dfs' chart upgrade dfs storage --reuse-values --dry-run=server --set 'cluster.disks={/srv/typo},cluster.masterDir=/srv/dfs/master'
   fails 'lose their majority' ours scale statefulset dfs-master --replicas 0
   for name in master chunk keeper; do expect "the OOM score of the $name" "$(oom_score $name)" -997; done
   kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
