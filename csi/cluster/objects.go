@@ -58,7 +58,12 @@ type workload struct {
 		kube.Meta
 		Generation int64
 	}
-	Spec   struct{ Replicas int }
+	Spec struct {
+		Replicas int
+		Template struct {
+			Spec struct{ NodeSelector map[string]string }
+		}
+	}
 	Status struct {
 		ObservedGeneration                                                 int64
 		Replicas, UpdatedReplicas, AvailableReplicas                       int

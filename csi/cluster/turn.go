@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"dfs/csi/kube"
@@ -47,7 +49,8 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 		case isShutOut(err) || kube.IsNotFound(err): // the chart 0.3.0 gives no right to read it
 			rollout, err = false, nil
 		case err == nil:
-			if rollout = rollout || set.rolls(); rollout { // a rollback does not take SIGTERM back
+			err = d.selects(set, &node)
+			if rollout = rollout || set.rolls() || err != nil; rollout && err == nil { // a rollback does not take SIGTERM back
 				err = d.successorWorks(ctx, set)
 			}
 		}
@@ -63,6 +66,20 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 		}
 		return err
 	})
+}
+
+// selects returns an error if a node that is not retired would get no next pod. A node without a name could not be read.
+func (d *daemon) selects(set *workload, node *kube.Node) error {
+	if node.Name == "" || node.Labels[d.key(storageLabel)] == unused {
+		return nil
+	}
+	selector := set.Spec.Template.Spec.NodeSelector
+	for _, key := range slices.Sorted(maps.Keys(selector)) {
+		if value, has := node.Labels[key]; key != d.key(masterLabel) && (!has || value != selector[key]) {
+			return fmt.Errorf("no pod would follow it, because the node lacks the label %s=%s: add that, or correct cluster.nodeSelector. Retire a node before it leaves the selector", key, selector[key])
+		}
+	}
+	return nil
 }
 
 // successorWorks returns why the next pod would not serve. It cannot start beside this one, so the operator's pod is the

@@ -15,14 +15,19 @@ import (
 
 // The daemon has no certificate, so it never gets its turn.
 func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
+	pool := map[string]string{"pool": "storage"}
 	for name, c := range map[string]struct {
-		revision, hurry string
-		cordoned        bool
-		want            time.Duration
+		revision, hurry  string
+		cordoned         bool
+		selector, labels map[string]string
+		want             time.Duration
 	}{
 		"a deleted pod": {revision: "old", want: time.Minute},
 		"a rollout":     {revision: "new", want: 5 * time.Minute},
 		"a drain":       {revision: "old", cordoned: true, want: 5 * time.Minute},
+		"selected":      {revision: "old", selector: pool, labels: pool, want: time.Minute},
+		"not selected":  {revision: "old", selector: pool, want: 5 * time.Minute},
+		"retired":       {revision: "old", selector: pool, labels: map[string]string{"/" + storageLabel: unused}, want: time.Minute},
 		"skip-turn":     {revision: "new", hurry: "true"},
 	} {
 		api := fakekube.Start(t).InMemory(func() bool { return false })
@@ -30,10 +35,11 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
 			d := daemon{kind: masterKind, node: "a", patience: time.Minute, release: release{api: api, namespace: "n", name: "dfs", logger: slog.New(slog.DiscardHandler)}}
-			node := kube.Node{Meta: kube.Meta{Name: "a", Annotations: map[string]string{d.key(hurryNote): c.hurry}}}
+			node := kube.Node{Meta: kube.Meta{Name: "a", Labels: c.labels, Annotations: map[string]string{d.key(hurryNote): c.hurry}}}
 			node.Spec.Unschedulable = c.cordoned
 			set := map[string]any{
 				"metadata": kube.Meta{Name: "dfs-master", Annotations: map[string]string{programsNote: "untried"}},
+				"spec":     map[string]any{"template": map[string]any{"spec": map[string]any{"nodeSelector": c.selector}}},
 				"status":   map[string]string{"currentRevision": "old", "updateRevision": c.revision},
 			}
 			if err := errors.Join(api.Create(ctx, kube.Nodes, node, nil), api.Create(ctx, path.Dir(d.pathOf(masterKind)), set, nil)); err != nil {
