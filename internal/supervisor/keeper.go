@@ -22,6 +22,7 @@ import (
 const (
 	lingerMax   = 25 * time.Second // less than Kubernetes waits for a pod to end
 	lingerPoll  = 20 * time.Millisecond
+	socketPoll  = 2 * time.Second
 	sweepEvery  = time.Minute
 	answerMax   = 5 * time.Second // a keeper that takes longer to answer is dying
 	acceptPause = 100 * time.Millisecond
@@ -48,31 +49,52 @@ func Keep(ctx context.Context, socket string, logger *slog.Logger) error {
 			return nil
 		}
 	}
-	listener, err := listen(socket)
+	runtime.GOMAXPROCS(max(writersMax, runtime.GOMAXPROCS(0))) // as in Run
+	k := &keeper{logger: logger, hosts: map[*link]bool{}}
+	stop, err := k.serve(socket)
 	if err != nil {
 		return fmt.Errorf("the keeper's socket %s: %w", socket, err)
 	}
-	defer unix.Close(listener)
-	runtime.GOMAXPROCS(max(writersMax, runtime.GOMAXPROCS(0))) // as in Run
-	k := &keeper{logger: logger, hosts: map[*link]bool{}}
-	accepting := make(chan struct{})
-	go func() { // ends with the listener, and Keep waits for it
-		defer close(accepting)
-		k.accept(listener)
-	}()
 	logger.Info("keeping mounts", "socket", socket)
-	for wait.For(ctx, sweepEvery) {
-		k.store.keys()
+	for swept := time.Now(); wait.For(ctx, socketPoll); {
+		// Another keeper takes the socket if this one is slow, and may end first. A lock could not prevent that: a killed
+		// keeper would hold it for as long as one of its threads waits for a mount.
+		if err := Probe(ctx, socket); errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, unix.ENOENT) {
+			next, err := k.serve(socket)
+			if err == nil {
+				stop()
+				stop = next
+			}
+			logger.Warn("no keeper had the socket any more: listening again", "socket", socket, "err", err)
+		}
+		if time.Since(swept) >= sweepEvery {
+			k.store.keys()
+			swept = time.Now()
+		}
 	}
 	k.linger()
-	_ = unix.Shutdown(listener, unix.SHUT_RDWR)
-	<-accepting
+	stop()
 	for _, l := range k.links(false) {
 		l.hangUp()
 	}
 	k.all.Wait()
 	k.store.close()
 	return nil
+}
+
+// serve accepts hosts until stop, which leaves their connections open.
+func (k *keeper) serve(socket string) (stop func(), err error) {
+	listener, err := listen(socket)
+	if err != nil {
+		return nil, err
+	}
+	var accepting sync.WaitGroup
+	accepting.Go(func() { k.accept(listener) })
+	return func() {
+		_ = unix.Shutdown(listener, unix.SHUT_RDWR)
+		accepting.Wait()
+		unix.Close(listener)
+	}, nil
 }
 
 // Probe reports why no keeper answers at a socket; nil if one does.
