@@ -36,6 +36,31 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: {{ $name }}}
 spec: {policyName: {{ $name }}, validationActions: [Deny]}
+---
+# The plugins of a second release with this driver would take the mounts of the first, and could not serve them.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: driver.{{ $name }}}
+spec:
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector:
+      matchLabels: {app.kubernetes.io/name: dfs}
+    resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [statefulsets, daemonsets, deployments], scope: "*"}]
+  validations:
+    - expression: >-
+        !has(object.metadata.annotations) || !('dfs.io/state-dir' in object.metadata.annotations) ||
+        !object.metadata.annotations['dfs.io/state-dir'].endsWith('/{{ .Values.driver }}') ||
+        request.namespace == '{{ .Release.Namespace }}' && object.metadata.labels['app.kubernetes.io/instance'] == '{{ .Release.Name }}'
+      message: >-
+        the driver {{ .Values.driver }} belongs to the release {{ .Release.Name }} in the namespace {{ .Release.Namespace }}: use that release, or set another driver.
+        If that release is gone, run 'kubectl delete validatingadmissionpolicy driver.{{ $name }}'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: driver.{{ $name }}}
+spec: {policyName: driver.{{ $name }}, validationActions: [Deny]}
 {{- if include "dfs.own" . }}
 ---
 # kubectl scale sends an object without the labels and annotations that the policy above reads.
