@@ -49,6 +49,9 @@ func Keep(ctx context.Context, socket string, logger *slog.Logger) error {
 			return nil
 		}
 	}
+	if ctx.Err() != nil { // the probe was cut short, and the other keeper may run
+		return nil
+	}
 	runtime.GOMAXPROCS(max(writersMax, runtime.GOMAXPROCS(0))) // as in Run
 	k := &keeper{logger: logger, hosts: map[*link]bool{}}
 	stop, err := k.serve(socket)
