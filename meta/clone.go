@@ -312,6 +312,7 @@ func (c *cloner) share(x *copied, e dfs.Extent) error {
 	x.in.Alloc += uint64(e.Len)
 	if l := e.Chunk.Layout(); l.Parity() < x.in.Layout.Parity() && c.volume == nil && c.tx.memo.level >= TrustLevel {
 		x.in.Layout = l // a conversion has moved the bytes, and the copy must not claim to be safer than they are
+		c.job.Error = WeakerClone
 	}
 	x.At, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
 	c.job.Done.Bytes += int64(e.Len)
@@ -419,3 +420,6 @@ func (c *cloner) write() (err error) {
 	}
 	return cmp.Or(err, tx.putTreeJob(c.job))
 }
+
+// WeakerClone is in TreeJob.Error as a note: such a clone succeeds.
+const WeakerClone = "some files have less redundancy than their policy was, because of a conversion: run 'dfs policy apply'"

@@ -179,3 +179,19 @@ func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
 	a.Flags |= (in.Mode &^ a.Mode) << dfs.WithheldShift
 	return nil
 }
+
+// CouldReach fails with EACCES unless a user owned a folder of a snapshot's view, or could walk there from the root. It is the
+// check for an access key that is newer than the snapshot: the key opens the folders above, but not for the past.
+func (v View) CouldReach(folder dfs.Ino, cred *dfs.Cred) error {
+	top := v.root()
+	v.today, v.within = nil, 0
+	in, err := v.ExistingInode(folder)
+	if err != nil || in.UID == cred.UID {
+		return err
+	}
+	above, err := Version{in, v}.Ancestors(top, v.Framed)
+	for _, f := range above {
+		err = cmp.Or(err, f.May(cred, MayExec))
+	}
+	return err
+}

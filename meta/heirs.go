@@ -17,6 +17,17 @@ func (tx *tx) inherit(heir, old *row.Inode) error {
 	return tx.t.Set(heir.HeirKey(), row.Marker)
 }
 
+// inheritFilled is inherit for a folder that somebody has made in the place of a removed one, and that a restore has filled.
+func (tx *tx) inheritFilled(heir, old *row.Inode) error {
+	if !heir.IsDir() || heir.Descent.First != 0 || heir.Ino == old.Family() || tx.memo.level < TrustLevel {
+		return nil
+	}
+	if today, err := tx.v.InodeRow(old.Ino); err != nil || today != nil && today.Nlink > 0 {
+		return err
+	}
+	return tx.inherit(heir, old)
+}
+
 // dropHeir forgets a folder that is being freed.
 func (tx *tx) dropHeir(in *row.Inode) error {
 	if in.Descent.First == 0 {
@@ -53,5 +64,5 @@ func (g *gates) addHeirs(today View, top dfs.Ino, above []Version) error {
 
 // isAmong reports whether a list has the folder, or one of its family.
 func (f Version) isAmong(list []Version) bool {
-	return slices.ContainsFunc(list, func(o Version) bool { return o.Family() == f.Family() })
+	return slices.ContainsFunc(list, func(o Version) bool { return o.Ino == f.Ino || o.Family() == f.Family() })
 }

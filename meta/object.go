@@ -26,6 +26,7 @@ type Scope struct {
 	Path     string // of the bucket's folder
 	Home     string // the user needs no rights above this folder
 	Snapshot string // its name; empty: the present
+	KeyMade  int64  // when the user got Home, in seconds since 1970
 	Uploads  bool   // the keys are those of the bucket's folder of uploads
 	Guest    bool   // a policy lets the caller act as this user, as long as the user owns the folder
 	ByACL    bool   // only an ACL of S3 lets the caller in, so a folder must let others in too
@@ -185,13 +186,13 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 		return k, dfs.EACCES
 	}
 	if k.top, k.Bucket = at, at.Ino; s.Snapshot != "" {
-		err = k.enterSnapshot(s.Snapshot)
+		err = k.enterSnapshot(s.Snapshot, s.KeyMade)
 	}
 	return k, err
 }
 
 // enterSnapshot finds the snapshot with a name, or else the only one that differs just in case and signs. Buckets cannot have all names.
-func (k *Keys) enterSnapshot(name string) error {
+func (k *Keys) enterSnapshot(name string, keyMade int64) error {
 	list, err := k.v.SnapshotsOf(k.top.Area)
 	if err = cmp.Or(err, k.may(k.top, MayExec)); err != nil {
 		return err
@@ -209,6 +210,9 @@ func (k *Keys) enterSnapshot(name string) error {
 	k.slot = list[i].Slot()
 	if k.v, k.top, err = k.v.Behind(k.Bucket.In(k.slot)); errors.Is(err, dfs.ESTALE) {
 		return dfs.ENXIO // the folder is younger
+	}
+	if err == nil && list[i].Time.Sec <= keyMade {
+		err = k.v.CouldReach(k.Bucket, k.cred)
 	}
 	return err
 }

@@ -85,6 +85,8 @@ func (o *Recover) target(tx *tx, from *row.Inode) (*row.Inode, error) {
 		in, err := tx.stale(o.Into)
 		if err == nil && (in.Type() != from.Type() || !in.IsDir() && !in.IsFile()) {
 			err = dfs.EINVAL
+		} else if err == nil {
+			err = tx.inheritFilled(in, from)
 		}
 		return in, err
 	}
@@ -100,7 +102,7 @@ func (o *Recover) target(tx *tx, from *row.Inode) (*row.Inode, error) {
 	in.Rdev, in.Layout, in.Area, in.Target = from.Rdev, from.Layout, parent.Area, from.Target
 	in.S3 = from.S3.Copied()
 	tx.created(in)
-	return in, cmp.Or(tx.inherit(in, from), tx.noteOrigin(in, from), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
+	return in, cmp.Or(tx.inherit(in, from), tx.noteOrigin(in, from, parent, o.Name), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

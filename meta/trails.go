@@ -79,13 +79,19 @@ func (tx *tx) noteRemoval(in, dir *row.Inode, name string) error {
 	})
 }
 
-// noteOrigin notes that a restored file continues an old one.
-func (tx *tx) noteOrigin(heir, old *row.Inode) error {
+// noteOrigin notes that a restored file continues an old one, and its name: it may be gone again before a snapshot sees it.
+func (tx *tx) noteOrigin(heir, old, dir *row.Inode, name string) error {
+	if heir.IsDir() {
+		return nil
+	}
 	return tx.changeTrail(heir, func(t *trail.Trail, _ bool) (bool, error) {
 		e, readErr := tx.v.Entry(TrailTable, uint64(old.Ino))
 		before, err := trail.Decode(e.Value)
 		t.Origin = cmp.Or(before.Origin, old.Ino)
-		return !heir.IsDir(), cmp.Or(readErr, err)
+		if err = cmp.Or(readErr, err); err != nil {
+			return false, err
+		}
+		return tx.addPlace(t, dir, name)
 	})
 }
 

@@ -309,6 +309,9 @@ func (o *Untrash) apply(tx *tx) (Reply, error) {
 // untrash gives an inode of the trash a free name. home says that it was in this folder, which may have become an area since.
 func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home bool) (Reply, error) {
 	parent, b, err := tx.freeName(folder, name, in.IsDir())
+	if err == nil {
+		err = tx.mayOutdo(parent, name, in.Mode)
+	}
 	if err != nil {
 		return Reply{}, err
 	}

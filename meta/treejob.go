@@ -253,6 +253,9 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 		j.State, j.Error = cmp.Or(j.Stop, JobFailed), o.Error
 	}
 	dir, b, err := tx.freeName(o.Folder, o.Name, top.IsDir())
+	if err == nil {
+		err = tx.mayOutdo(dir, o.Name, top.Mode)
+	}
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func (s *Store) Bucket(scope *metapb.Scope) Bucket { return Bucket{s, scope, new
 
 // Uploads returns the keys in the bucket's folder of uploads.
 func (b Bucket) Uploads() Bucket {
-	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, Guest: b.scope.Guest, ByAcl: b.scope.ByAcl, Uploads: true}
+	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, KeyMade: b.scope.KeyMade, Guest: b.scope.Guest, ByAcl: b.scope.ByAcl, Uploads: true}
 	return b
 }
 

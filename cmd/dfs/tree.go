@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -306,6 +307,9 @@ func (o *treeOrder) run(wait bool) error {
 	o.view.Job, o.view.State, o.view.Files, o.view.Error = j.Id, j.State, j.Done, j.Error
 	switch {
 	case j.State == meta.JobDone.String() && clone:
+		if strings.HasSuffix(j.Text, meta.WeakerClone) {
+			fmt.Fprintln(o.cmd.ErrOrStderr(), "note:", meta.WeakerClone)
+		}
 		return o.emit(fmt.Sprintf("cloned %s: %s\n", path, command.Count(int(j.Done), "file")))
 	case j.State == meta.JobDone.String():
 		return o.emit(fmt.Sprintf("removed %s: %s\n", path, command.Count(int(j.Done), "name")))

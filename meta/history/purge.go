@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -25,6 +26,8 @@ const purgeBatch = 32
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
 	late := k.term.Flush(ctx) // a mount may just have removed the file
 	var copies purge.Copies
+	var notes []string
+	var refusal error
 	var place meta.Target
 	var snapshots []meta.Snapshot
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
@@ -34,8 +37,23 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		if err == nil {
 			copies, err = purge.Find(v, place, snapshots, req.Recursive, ctx.Err)
 		}
+		// A single file that was renamed is what its user means. In a tree, or after a restore, nobody has these in mind.
+		refused := !req.OtherPaths && slices.ContainsFunc(copies.Strays, func(x purge.Stray) bool { return req.Recursive || x.Restored })
+		if err != nil || len(copies.Strays) == 0 || !refused && !req.DryRun {
+			return err
+		}
+		text, err := straysText(v, copies.Strays)
+		if notes = []string{text}; refused {
+			refusal = status.Errorf(codes.FailedPrecondition, "%s. Nothing was purged: copy what you need of these, and add --other-paths", text)
+		}
 		return err
 	})
+	if err == nil && refusal != nil {
+		return nil, refusal
+	}
+	if copies.Folders && !req.Recursive {
+		notes = append(notes, "the path was a folder too, whose files stay unless you add --recursive")
+	}
 	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
 		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
 	}
@@ -47,7 +65,20 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 	if err == nil && late != "" && (!req.DryRun || len(copies.Inodes) == 0) { // what was found is purged all the same
 		return nil, errLate(late)
 	}
-	return &adminpb.PurgeReply{Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+}
+
+// straysText warns of files that have lived on elsewhere.
+func straysText(v meta.View, strays []purge.Stray) (string, error) {
+	const examples = 3 // each costs a search
+	var paths []string
+	for i := range min(len(strays), examples) {
+		path, err := strays[i*len(strays)/min(len(strays), examples)].Path(v)
+		if paths = append(paths, fmt.Sprintf("%.300q", path)); err != nil {
+			return "", err
+		}
+	}
+	return fmt.Sprintf("files that have lived on at other paths lose their snapshots and trash there too: %d, such as %s", len(strays), strings.Join(paths, ", ")), nil
 }
 
 // snapshotsAt lists the snapshots that may have a target, and with below also those of the folders that were below it.

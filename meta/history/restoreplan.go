@@ -18,6 +18,7 @@ import (
 	"dfs/meta/quota"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // PlaceOf returns the place of a target.
@@ -60,6 +61,8 @@ func (k *Keeper) spareTenants(v meta.View, plan *restorePlan) (refusal, err erro
 		switch {
 		case err != nil || oldErr != nil && !errors.Is(oldErr, dfs.ESTALE):
 			return nil, cmp.Or(err, oldErr)
+		case limited && u.Same:
+			plan.addReader("the mounts that are limited to %q, which are newer than the snapshot", u.Path)
 		case limited && old.Nlink > 0:
 			today, err := v.Path(u.Of)
 			return status.Errorf(codes.FailedPrecondition, "the folder %q of the snapshot is %q today, and the mounts that are limited to today's %[1]q would get its files. Nothing was changed: rename the folders back first", u.Path, today), err
@@ -70,38 +73,52 @@ func (k *Keeper) spareTenants(v meta.View, plan *restorePlan) (refusal, err erro
 	return nil, nil
 }
 
-// addS3Readers adds the keys and buckets that were made for another folder than the snapshot has at their path. They belong
-// to the path, whichever folder has it. One that is older than the snapshot has had the old files before.
-func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, target string) error {
+// addS3Readers adds the keys and buckets that would get files which they never had. They belong to a path, whichever folder
+// has it. One that is older than the snapshot has had the files at that path before.
+func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Target) error {
 	s, err := v.Snapshot(snapshot)
-	if err != nil || len(p.Usurps) == 0 {
+	if err != nil {
 		return err
 	}
 	other := map[string]bool{}
 	for _, u := range p.Usurps {
-		other[u.Path] = true
+		other[u.Path] = !u.Same
+	}
+	then, target := v.At(snapshot), place.Path()
+	movedFrom := "" // the old path of the folder, if the restore follows it there
+	if top, absent := v.Then(snapshot, place.Prefix(0)); absent == nil && top.Ino == place.Folder {
+		movedFrom, _ = then.Path(top.Ino) // the snapshot of a folder may have no path
 	}
 	within := func(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }
-	add := func(kind, name string, root []byte, made int64) {
+	// cred is nil for a bucket, whose policy can let anybody in.
+	add := func(kind, name string, root []byte, made int64, cred *dfs.Cred) {
 		at := path.Clean("/" + string(root))
+		if movedFrom != "" && within(place.Top, at) && !within(movedFrom, at) && (cred == nil || then.CouldReach(place.Folder, cred) != nil) {
+			p.addReader("the %s %q, because the files were in %q", kind, name, movedFrom)
+			return
+		}
 		if made < s.Time.Sec || !within(at, target) && !within(target, at) {
 			return
 		}
+		old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: at[1:]}) // either may be missing
+		now, _ := v.Walk(dfs.RootIno, at)
 		for !other[at] && at != "/" {
 			at = path.Dir(at)
 		}
 		if other[at] {
 			p.addReader("the %s %q, because %q is another folder today", kind, name, at)
+		} else if old.IsDir() && (!now.IsDir() || cred != nil && then.CouldReach(old.Ino, cred) != nil) {
+			p.addReader("the %s %q, which is newer than the snapshot", kind, name)
 		}
 	}
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, key)
-		add("S3 key", key.Name, key.Actor.GetPath(), key.Made)
+		add("S3 key", key.Name, key.Actor.GetPath(), key.Made, new(rpc.CredFromProto(key.Actor.GetCred())))
 		return true, err
 	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, bucket)
-		add("users of the bucket", bucket.Name, bucket.Path, bucket.Made)
+		add("users of the bucket", bucket.Name, bucket.Path, bucket.Made, nil)
 		return true, err
 	}))
 }
@@ -121,7 +138,7 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 			plan.addReader("%s, whom the folders above admit today", plan.Reader)
 		}
 		refusal, err = k.spareTenants(v, &plan)
-		return cmp.Or(err, plan.addS3Readers(v, snapshot, place.Path()))
+		return cmp.Or(err, plan.addS3Readers(v, snapshot, place))
 	})
 	if plan.Only != "" {
 		refusal = status.Errorf(codes.FailedPrecondition, "%q had another name in the snapshot, and was purged from it, so the restore would delete it and bring nothing back. Nothing was changed: rename it back, or move it away", plan.Only)

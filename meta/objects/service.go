@@ -70,7 +70,7 @@ const groupsMax = 1024
 func (l *Leader) scope(session uint64, p *metapb.Scope) (*meta.Scope, error) {
 	s := &meta.Scope{
 		Cred: l.cfg.Cred(session, p.GetActor().GetCred()), Path: string(p.GetPath()), Home: string(p.GetActor().GetPath()), Snapshot: p.GetSnapshot(),
-		Uploads: p.GetUploads(), Guest: p.GetGuest(), ByACL: p.GetByAcl(),
+		Uploads: p.GetUploads(), Guest: p.GetGuest(), ByACL: p.GetByAcl(), KeyMade: p.GetKeyMade(),
 	}
 	s.Cred.Checked = false
 	return s, cmp.Or(group.Bound("groups", len(s.Cred.Groups), groupsMax), group.Bound("bytes of a path", max(len(s.Path), len(s.Home), len(s.Snapshot)), dfs.PathMax))

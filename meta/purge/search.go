@@ -26,6 +26,7 @@ type Copies struct {
 	Snapshots map[uint64]bool // that have one of them
 	Trashed   int             // files in the trash
 	Folders   bool            // the path was a folder too
+	Strays    []Stray         // among the inodes
 }
 
 // A visit is a folder with the rest of the path. Without a rest, the folder was at the target or below it.
@@ -45,6 +46,10 @@ type search struct {
 	queued  map[visit]bool
 	ofArea  map[dfs.Ino][]uint64 // numbers of snapshots
 	files   map[dfs.Ino]bool     // true: it is counted
+	seen    map[dfs.Ino]uint64   // the last snapshot up to which a file was at the target
+	here    map[dfs.Ino]bool     // the target has the file today, or in its trash
+	home    home
+	away    bool // the folder that is being read has another path today
 	folders bool
 }
 
@@ -54,10 +59,12 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 	s := &search{
 		v: v, below: below, uploads: meta.NewUploadSearch(below),
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
+		seen: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
 	}
 	if s.trails, err = readTrails(v, stop); err != nil {
 		return c, err
 	}
+	s.home = homeOf(v, place)
 	s.begin(place, snapshots)
 	for ; len(s.todo) > 0 && err == nil; s.todo = s.todo[1:] {
 		delete(s.queued, s.todo[0])
@@ -67,9 +74,18 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 		return c, err
 	}
 	c = Copies{Snapshots: map[uint64]bool{}, Folders: s.folders}
-	s.trails.addRestored(s.files)
+	copied := s.trails.addRestored(s.files)
 	for _, ino := range slices.Sorted(maps.Keys(s.files)) {
 		if err := cmp.Or(stop(), s.count(&c, ino)); err != nil {
+			return c, err
+		}
+	}
+	for _, ino := range c.Inodes {
+		at, restored := copied[ino]
+		if s.seen[ino] == 0 {
+			err = s.notePredecessor(ino, at)
+		}
+		if err = cmp.Or(err, stop(), s.noteStray(&c, ino, restored)); err != nil {
 			return c, err
 		}
 	}
@@ -104,7 +120,9 @@ func (s *search) begin(place meta.Target, snapshots []meta.Snapshot) {
 func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
 	if !dir {
 		if rest == "" {
-			s.files[ino] = false
+			if s.files[ino] = false; !s.away {
+				s.seen[ino] = max(s.seen[ino], until.Snapshot)
+			}
 		}
 		return
 	}
@@ -138,6 +156,9 @@ func (s *search) read(at visit) error {
 		names = append(names, object.Escaped(first))
 	}
 	versions, err := s.versions(at.folder, s.until[at].Snapshot)
+	if s.away = false; err == nil && s.until[at] == trail.Now {
+		s.away, err = s.home.lacks(s.v, at.folder)
+	}
 	for _, name := range names {
 		s.readMoved(at, name, rest)
 		err = cmp.Or(err, s.readPresent(at, name, rest))
@@ -171,6 +192,7 @@ func (s *search) readPresent(at visit, name, rest string) error {
 	add := func(ino dfs.Ino, dir, inTime bool) {
 		if dir && s.trails.lastMove(ino) <= until.Nanos || !dir && inTime {
 			s.add(ino, dir, rest, until)
+			s.here[ino] = s.here[ino] || rest == "" && !s.away
 		}
 	}
 	return cmp.Or(s.v.EachName(at.folder, name, func(ino dfs.Ino, dir bool) { add(ino, dir, until == trail.Now) }),
@@ -187,6 +209,8 @@ func (s *search) readSnapshot(at visit, snapshot uint64, name, rest string) erro
 		until := s.until[at]
 		if dir && rest == "" {
 			until = s.seenIn(snapshot, ino, until)
+		} else if !dir {
+			until.Snapshot = snapshot
 		}
 		s.add(ino, dir, rest, until)
 	})

@@ -59,18 +59,21 @@ func (all *trails) lastMove(folder dfs.Ino) int64 {
 }
 
 // addRestored adds the files that some files were restored from or as. A restore makes a new inode, but to its user that
-// is the same file.
-func (all *trails) addRestored(files map[dfs.Ino]bool) {
+// is the same file. It returns all of these families, each file with the time at which the last of the given copies got its name.
+func (all *trails) addRestored(files map[dfs.Ino]bool) (copied map[dfs.Ino]int64) {
+	copied = map[dfs.Ino]int64{}
 	for ino, t := range all.of {
 		if _, found := files[ino]; found && t.Origin != 0 {
-			files[t.Origin] = false
+			files[t.Origin], copied[t.Origin] = false, max(copied[t.Origin], all.lastMove(ino))
 		}
 	}
 	for ino, t := range all.of {
 		if _, found := files[t.Origin]; found {
-			files[ino] = false
+			at := copied[t.Origin]
+			files[ino], copied[ino], copied[t.Origin] = false, at, at
 		}
 	}
+	return copied
 }
 
 // SpentTrails returns the changes that remove the trails which lead to no version of any inode. No command changes those any more.

@@ -11,6 +11,7 @@ import (
 	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/trail"
 )
 
 // Plan is what a restore from a snapshot needs, and what it cannot do.
@@ -29,6 +30,7 @@ type Plan struct {
 type Usurper struct {
 	Folder, Of dfs.Ino
 	Path       string
+	Same       bool // it is that folder, but has become an area since: its mounts cannot read the snapshot
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -44,6 +46,7 @@ type planner struct {
 	unnamed   int // further notes
 	freed     int // folders whose trash rules no row has any more
 	policies  int // folders with another policy
+	weaker    int // files whose data has lost redundancy
 	old, gone map[dfs.Ino]*links
 	stay      map[string]bool
 	missed    uint64
@@ -107,6 +110,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		"names with further notes of these kinds: %d":                                                        p.unnamed,
 		"folders that come back without a trash rule of their own, if they had one: %d; see 'dfs trash set'": p.freed,
 		"folders that keep today's policy, and had another one: %d; see 'dfs policy set'":                    p.policies,
+		"files that come back with less redundancy, because of a conversion: %d; run 'dfs policy apply'":     p.weaker,
 	} {
 		if n > 0 {
 			p.notes = append(p.notes, fmt.Sprintf(text, n))
@@ -118,13 +122,52 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
 	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Usurps: p.usurps}
-	for ino := range p.purged {
-		plan.Only = max(plan.Only, p.removed[ino])
+	if err == nil && len(p.purged) > 0 {
+		plan.Only, err = p.onlyCopy()
 	}
 	if err == nil {
 		plan.Reader, err = p.newReader(at, top.Old)
 	}
 	return plan, err
+}
+
+// onlyCopy finds Plan.Only. A restored file counts as its original.
+func (p *planner) onlyCopy() (name string, err error) {
+	origin := func(ino dfs.Ino) dfs.Ino {
+		e, readErr := p.now.Entry(meta.TrailTable, uint64(ino))
+		t, decodeErr := trail.Decode(e.Value)
+		err = cmp.Or(err, readErr, decodeErr)
+		return cmp.Or(t.Origin, ino)
+	}
+	purged := map[dfs.Ino]bool{}
+	for ino := range p.purged {
+		purged[origin(ino)] = true
+	}
+	for ino, removed := range p.removed {
+		if purged[origin(ino)] {
+			name = max(name, removed)
+		}
+	}
+	return name, err
+}
+
+// noteSurprises notes what an admin may not expect of a name that the restore covers.
+func (p *planner) noteSurprises(d Difference, same bool, name string) error {
+	if d.New != nil && d.New.Area == d.New.Ino && d.Path != "" {
+		if s, err := p.now.Schedule(d.New.Area); err != nil {
+			return err
+		} else if s.Own {
+			p.note("%s has its own schedule, but this snapshot is named or older than that, so the restore covers it too", name)
+		}
+	}
+	if same || d.Old == nil || d.Old.Alloc == 0 {
+		return nil
+	}
+	first, _, err := p.then.Extents(d.Old.Ino, 0, 1)
+	if len(first) > 0 && first[0].Chunk.Layout().Parity() < d.Old.Layout.Parity() {
+		p.weaker++
+	}
+	return err
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -191,7 +234,7 @@ func chargeIn(a *dfs.Attr, area dfs.Ino) row.Charge {
 // add plans one name.
 func (p *planner) add(d Difference, same bool) error {
 	name := path.Join(p.top, d.Path)
-	if d.missed(p.now) {
+	if d.missed(p.now, p.then.SnapshotNumber) {
 		p.missed++
 	}
 	if d.purged {
@@ -208,6 +251,9 @@ func (p *planner) add(d Difference, same bool) error {
 			}
 		}
 		return nil
+	}
+	if err := p.noteSurprises(d, same, name); err != nil {
+		return err
 	}
 	p.brings = p.brings || d.Old != nil && !same
 	if d.Old != nil && d.Old.IsDir() {
@@ -321,7 +367,7 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 		return nil
 	}
 	if now.Area == now.Ino {
-		p.note("%s is removed with its quota, and certificates that are limited to it reach nothing any more", name)
+		p.note("%s is removed with its quota or schedule, and certificates that are limited to it reach nothing any more", name)
 	}
 	rule, err := p.now.Rows.Get(row.Key1(row.KindTrashRule, uint64(now.Ino)))
 	if rule != nil {
@@ -334,8 +380,10 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 func (p *planner) noteOther(old, now *dfs.Attr, name string) error {
 	was, wasErr := p.then.InodeRow(old.Ino)
 	is, err := p.now.InodeRow(now.Ino)
-	if was != nil && is != nil && was.Family() != is.Family() {
-		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name})
+	if was != nil && is != nil {
+		if same := was.Ino == is.Ino || was.Family() == is.Family(); !same || is.Area == is.Ino && was.Area != was.Ino {
+			p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name, same})
+		}
 	}
 	return cmp.Or(wasErr, err)
 }
@@ -383,10 +431,10 @@ func gatesTo(v meta.View, ino dfs.Ino) (list []access.Gate, err error) {
 
 // lacks notes what another folder had at a path. The restore fills today's folder.
 func (p *planner) lacks(old, now *dfs.Attr, name string) error {
-	if old.Ino == now.Ino {
+	if old.Ino == now.Ino && old.Area == now.Area {
 		return nil
 	}
-	if err := p.noteOther(old, now, name); err != nil {
+	if err := p.noteOther(old, now, name); err != nil || old.Ino == now.Ino {
 		return err
 	}
 	if old.Area == old.Ino && now.Area != now.Ino {

@@ -88,12 +88,12 @@ func CheckClone(v meta.View, j *meta.TreeJob, names uint64) error {
 
 // missed reports whether a restore cannot make a name as it was. A purged file, and a folder with a schedule of its own
 // that is still in its place, are out of the snapshot because an admin wants that.
-func (d *Difference) missed(today meta.View) bool {
+func (d *Difference) missed(today meta.View, snapshot uint64) bool {
 	if !d.LeftOut || d.purged || d.Old != nil || d.New == nil || !d.New.IsDir() {
 		return d.LeftOut && !d.purged
 	}
-	s, _ := today.Schedule(d.New.Area) // after an error, the name counts as missed
-	return !s.Own
+	s, _ := today.Schedule(d.New.Area)                       // after an error, the name counts as missed
+	return !s.Own || snapshot <= s.Gaps[len(s.Gaps)-1].After // the earlier gaps may be dropped history
 }
 
 // CheckRestore compares a target with its snapshot after a restore, and fails with a *leftout.Names. What has changed since the
@@ -113,7 +113,7 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 			}
 		}
 		switch {
-		case d.missed(v):
+		case d.missed(v, snapshot):
 			left.Add(d.Path)
 		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
 		case d.New == nil:

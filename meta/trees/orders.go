@@ -294,6 +294,9 @@ func (t *Jobs) describe(j *meta.TreeJob) *adminpb.Job {
 	default:
 		out.Text = fmt.Sprintf("%d of %d files and folders cloned", done, j.Total.Files)
 	}
+	if j.Error == meta.WeakerClone {
+		out.Text, out.Error = out.Text+"; "+j.Error, ""
+	}
 	return out
 }
 

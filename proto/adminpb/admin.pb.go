@@ -6019,7 +6019,8 @@ type PurgeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"` // also all files that were below a folder at the path
+	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`                     // also all files that were below a folder at the path
+	OtherPaths    bool                   `protobuf:"varint,4,opt,name=other_paths,json=otherPaths,proto3" json:"other_paths,omitempty"` // even if some of the files have lived on at other paths
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6075,11 +6076,19 @@ func (x *PurgeRequest) GetRecursive() bool {
 	return false
 }
 
+func (x *PurgeRequest) GetOtherPaths() bool {
+	if x != nil {
+		return x.OtherPaths
+	}
+	return false
+}
+
 type PurgeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Snapshots     uint64                 `protobuf:"varint,1,opt,name=snapshots,proto3" json:"snapshots,omitempty"` // that have a file at the path
 	Trashed       uint64                 `protobuf:"varint,2,opt,name=trashed,proto3" json:"trashed,omitempty"`     // files in the trash
 	Inodes        uint64                 `protobuf:"varint,3,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	Notes         []string               `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"` // of a dry run, for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6133,6 +6142,13 @@ func (x *PurgeReply) GetInodes() uint64 {
 		return x.Inodes
 	}
 	return 0
+}
+
+func (x *PurgeReply) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 type FreeSpaceRequest struct {
@@ -8411,16 +8427,19 @@ const file_admin_proto_rawDesc = "" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\x04R\aremoved\x12\x1c\n" +
 	"\tunchanged\x18\x03 \x01(\x04R\tunchanged\x12\x10\n" +
-	"\x03job\x18\x04 \x01(\tR\x03job\"s\n" +
+	"\x03job\x18\x04 \x01(\tR\x03job\"\x94\x01\n" +
 	"\fPurgeRequest\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1c\n" +
-	"\trecursive\x18\x03 \x01(\bR\trecursive\"\\\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\x12\x1f\n" +
+	"\vother_paths\x18\x04 \x01(\bR\n" +
+	"otherPaths\"r\n" +
 	"\n" +
 	"PurgeReply\x12\x1c\n" +
 	"\tsnapshots\x18\x01 \x01(\x04R\tsnapshots\x12\x18\n" +
 	"\atrashed\x18\x02 \x01(\x04R\atrashed\x12\x16\n" +
-	"\x06inodes\x18\x03 \x01(\x04R\x06inodes\"J\n" +
+	"\x06inodes\x18\x03 \x01(\x04R\x06inodes\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"J\n" +
 	"\x10FreeSpaceRequest\x12\x1d\n" +
 	"\n" +
 	"keep_nanos\x18\x01 \x01(\x03R\tkeepNanos\x12\x17\n" +

@@ -145,10 +145,11 @@ type Scope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Actor         *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
 	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`         // empty: the present
-	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`          // the keys are those of the bucket's folder of uploads
-	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`              // EACCES unless the actor owns the bucket's folder
-	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"` // EACCES at a folder whose mode keeps others out
+	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`               // empty: the present
+	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`                // the keys are those of the bucket's folder of uploads
+	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`                    // EACCES unless the actor owns the bucket's folder
+	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"`       // EACCES at a folder whose mode keeps others out
+	KeyMade       int64                  `protobuf:"varint,7,opt,name=key_made,json=keyMade,proto3" json:"key_made,omitempty"` // with snapshot: AccessKey.made of the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +224,13 @@ func (x *Scope) GetByAcl() bool {
 		return x.ByAcl
 	}
 	return false
+}
+
+func (x *Scope) GetKeyMade() int64 {
+	if x != nil {
+		return x.KeyMade
+	}
+	return 0
 }
 
 type ObjectXattr struct {
@@ -1754,14 +1762,15 @@ const file_objects_proto_rawDesc = "" +
 	"\x05Actor\x12%\n" +
 	"\x04cred\x18\x01 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x14\n" +
 	"\x05umask\x18\x02 \x01(\rR\x05umask\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\fR\x04path\"\xa8\x01\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"\xc3\x01\n" +
 	"\x05Scope\x12(\n" +
 	"\x05actor\x18\x01 \x01(\v2\x12.dfs.meta.v1.ActorR\x05actor\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12\x18\n" +
 	"\auploads\x18\x04 \x01(\bR\auploads\x12\x14\n" +
 	"\x05guest\x18\x05 \x01(\bR\x05guest\x12\x15\n" +
-	"\x06by_acl\x18\x06 \x01(\bR\x05byAcl\"7\n" +
+	"\x06by_acl\x18\x06 \x01(\bR\x05byAcl\x12\x19\n" +
+	"\bkey_made\x18\a \x01(\x03R\akeyMade\"7\n" +
 	"\vObjectXattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\x87\x01\n" +

@@ -65,7 +65,7 @@ func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	if b.actor, b.member = b.entry.Owner, r.isMember(b.entry); b.member {
 		b.actor = r.caller.Actor
 	}
-	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, Guest: !b.member})
+	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, KeyMade: r.caller.GetMade(), Guest: !b.member})
 	b.policy, err = r.policyOf(b.entry)
 	switch {
 	case owner != "" && owner != b.ownerID():

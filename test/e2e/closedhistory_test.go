@@ -1,23 +1,29 @@
 package e2e
 
 import (
+	"io"
+	"net/http"
 	"os"
+	"regexp"
 	"syscall"
 	"testing"
 	"time"
+
+	"dfs/test/s3client"
 )
 
 func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 	h := newHistory(t)
 	old := h.mount(t).dir + "/.dfs-snapshots/s/"
 	h.run(0, `dfs trash set . off; mkdir -m700 private; mkdir open; dfs quota set private 1G; dfs quota set open 1G
-		for d in hidden shown stays p/restored; do mkdir -p $d/sub; echo old | tee $d/f $d/sub/f; done; dfs snapshot create s`)
+		for d in hidden shown stays filled p/restored; do mkdir -p $d/sub; echo old | tee $d/f $d/sub/f; done; dfs snapshot create s`)
 	closed := func(path string) string { return "cat " + old + path + " 2>&1 | grep denied" }
 	for _, step := range [][2]string{
 		{"mv hidden private", closed("hidden/f")},
 		{"rm -r private/hidden; sleep 2", closed("hidden/sub/f")}, // the leader frees what it may meanwhile
 		{"mv shown open/new; chmod 700 open/new/sub", closed("shown/sub/f") + "; cat " + old + "shown/f"},
 		{"cp -a stays private; rm -r stays", "cat " + old + "stays/sub/f"},
+		{"rm -r filled; mkdir filled; dfs snapshot restore filled --at s --yes; chmod 700 filled", closed("filled/f")},
 		{"rm -r p/restored; dfs snapshot restore p --at s --yes; chmod 700 p/restored", closed("p/restored/f")},
 	} {
 		h.run(0, step[0])
@@ -50,5 +56,30 @@ func TestPauseOfTheLeaderEndsNoSession(t *testing.T) {
 	time.AfterFunc(9*time.Second, func() { _ = syscall.Kill(worker, syscall.SIGCONT) }) // so the reader comes first
 	if got, err := os.ReadFile(b.dir + "/f"); string(got) != "hello" {
 		t.Errorf("the other mount reads %q: %v", got, err)
+	}
+}
+
+func TestPurgeAsksBeforeItTakesTheHistoryOfOtherPaths(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir proj in; echo old | tee proj/a proj/b in/f in/g; dfs snapshot create s; mv proj aside; dfs snapshot restore proj --at s --yes",
+		"mv in/* .; echo work | tee -a aside/* f g; dfs snapshot create later; rm -r aside/b proj; dfs remove g --yes",
+		failsWith("dfs purge -r proj --yes", "aside/.dfs-trash/b")+failsWith("dfs purge proj/a --yes", "aside/a")+failsWith("dfs purge -r in --yes", `2, such as.*"/g"`),
+		"cat aside/.dfs-trash/b; cd .dfs-snapshots/later; cat aside/a f g",
+		"dfs purge in/f --yes 2>said; grep 'note.*/f' said; dfs purge -r proj --other-paths --yes; test ! -e .dfs-snapshots/later/aside/a")
+}
+
+func TestNewKeyOrTokenOpensNoPast(t *testing.T) {
+	h := newHistory(t)
+	gateway, _ := h.localS3(t)
+	const id = "PARTNER0000000000000"
+	h.run(0, "dfs auth require; mkdir -p p/d p/t; chmod 700 p; echo secret | tee p/d/f p/t/f; dfs snapshot create old; echo clean | tee p/d/f p/t/f",
+		"echo "+s3Secret+" | dfs s3 key import partner "+id+" --user 1002 --path p/d; dfs s3 bucket add shared p/d; dfs auth token --path p/t",
+		failsWith("dfs snapshot restore p/d/f --at old --yes", "key .partner")+failsWith("dfs snapshot restore p/t --at old --yes", "mounts that are limited"),
+		"sleep 1; dfs snapshot create new")
+	partner := s3client.New(regexp.MustCompile(`serving S3" url=(\S+)`).FindStringSubmatch(lastLines(gateway.log, 1000))[1], id, s3Secret)
+	for bucket, want := range map[string]bool{"shared": true, "shared--new": true, "shared--old": false} {
+		if _, err := partner.Do(io.Discard, http.MethodGet, bucket+"/f", nil); (err == nil) != want {
+			t.Errorf("%s: %v", bucket, err)
+		}
 	}
 }

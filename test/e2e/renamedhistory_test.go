@@ -24,7 +24,8 @@ func TestRestoreGivesNoNewKeyOrBucketTheOldFiles(t *testing.T) {
 	const restore = "dfs snapshot restore top --at s --yes"
 	h.run(0, "mkdir -p top/x top/web; echo secret | tee top/x/f top/web/f; dfs snapshot create s; mv top/x top/y; rm -r top/web; mkdir top/x top/web",
 		"dfs s3 key add all --path top --user 0; "+restore+" --dry-run",
-		"dfs s3 key add bob --path top/x --user 0; dfs s3 bucket add web top/web; "+failsWith(restore, "key .bob.*bucket .web")+"test ! -e top/x/f -a ! -e top/web/f")
+		"dfs s3 key add bob --path top/x --user 0; dfs s3 bucket add web top/web; "+failsWith(restore, "key .bob.*bucket .web")+"test ! -e top/x/f -a ! -e top/web/f",
+		"rmdir top/x top/web; "+failsWith(restore, "key .bob.*bucket .web"))
 }
 
 func TestTrashRestoreNamesWhatStays(t *testing.T) {
@@ -39,13 +40,14 @@ func TestTrashRestoreNamesWhatStays(t *testing.T) {
 
 func TestPurgeFollowsMovesThatNoSnapshotHasSeen(t *testing.T) {
 	h := newHistory(t)
-	h.run(0, `dfs trash set . off; mkdir -p o/a o/b o/late keep bin/v; for f in a/f b/f c d e r; do echo secret >o/$f; done; echo fine | tee o/late/f o/passing
+	h.run(0, `dfs trash set . off; mkdir -p o/a o/b o/g o/late keep bin/v; for f in a/f b/f g/f c d e r; do echo secret >o/$f; done; echo fine | tee o/late/f o/passing
 			dfs trash set bin 1d --all; dfs snapshot create s`,
 		"mkdir p; mv o/a o/passing p; mv p/passing keep; rm -r p; dfs purge -r p --yes",
 		"mkdir -p q/deep; mv o/b q/deep; dfs remove q --yes --wait; dfs purge q/deep/b/f --yes",
 		"mv o/c c; rm c; dfs purge c --yes; ln o/d d; rm o/d d; dfs purge d --yes",
 		"mkdir x; mv o/e x; rm x/e; mv x y; mv o/late y; dfs purge -r x --yes",
 		"rm o/r; dfs snapshot restore o/r --at s --yes; mv o/r r; rm r; dfs purge r --yes",
+		"rm -r o/g; dfs snapshot restore o/g --at s --yes; mv o/g g; rm g/f; dfs purge g/f --yes",
 		"grep -r secret .dfs-snapshots && exit 1; cd .dfs-snapshots/s/o; cat late/f passing",
 		"cd bin; mkdir -p p/v/sub; touch p/v/sub/f p/v/sub/g; rm p/v/sub/f; mv p/v w; rm w/sub/g; dfs purge -r p --yes; test \"$(ls w/sub/.dfs-trash)\" = g")
 }
@@ -54,7 +56,8 @@ func TestRestoreDeletesNoPurgedFileUnderANewName(t *testing.T) {
 	h := newHistory(t)
 	const restore = "dfs snapshot restore link/ --at s --yes"
 	h.run(0, "mkdir d; ln -s d link; touch d/f d/g; dfs snapshot create s; dfs purge d/f --yes; mv d/f d/new; rm d/g; "+failsWith(restore, "rename it back"),
-		"rm d/new; "+restore+" 2>said; grep 'd/f does not come back' said; test -e d/g")
+		"rm d/new; "+restore+" 2>said; grep 'd/f does not come back' said; test -e d/g",
+		"dfs purge d/g --yes; mv d/g d/new; "+failsWith(restore, "rename it back"))
 }
 
 func TestSnapshotKeepsARestoredFolderWithAnACL(t *testing.T) {
@@ -67,7 +70,8 @@ func TestCopyFromAConvertedSnapshotIsAsSafeAsItSays(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "mkdir d; head -c 2M /dev/urandom >d/f; dfs snapshot create s; dfs policy set d copies=1; dfs policy apply d --yes --wait",
 		`cp d/.dfs-snapshots/s/f copy; sync copy; cmp copy d/f; test $(dfs where copy -o json | grep -o '"server": *"[^"]*"' | sort -u | wc -l) -ge 2`,
-		"dfs clone d/.dfs-snapshots/s/f clone --wait; dfs policy get clone | grep copies=1")
+		"dfs clone d/.dfs-snapshots/s/f clone 2>said; grep redundancy said; dfs policy get clone | grep copies=1",
+		"rm d/f; dfs snapshot restore d/f --at s --dry-run 2>&1 | grep redundancy")
 }
 
 func TestPurgeReachesTheHistoryOfSubfolders(t *testing.T) {
@@ -97,5 +101,7 @@ func TestRestoreAndDiffNameWhatAScheduledSnapshotLacks(t *testing.T) {
 			timeout 60 sh -c 'until ls .dfs-snapshots/*/ready; do sleep 0.2; done'; dfs snapshot schedule off; ls .dfs-snapshots/*/ready | tail -1 | cut -d/ -f2 >name`,
 		"p=own; chmod 700 own; echo secret >own/db/f; "+failsWith(restore, "would open")+"test $(stat -c %a own) = 700",
 		"p=cut; echo new >cut/db/f; dfs free-space --yes --path cut/db; "+failsWith(restore, "cut/db stays"),
-		`dfs snapshot diff cut --since "$(cat name)" 2>&1 | grep 'not compared.*db'`)
+		`dfs snapshot diff cut --since "$(cat name)" 2>&1 | grep 'not compared.*db'`,
+		"p=cut; dfs snapshot schedule off --path cut/db; "+failsWith(restore, "cut/db stays"),
+		"p=cut; mkdir cut/new; dfs snapshot schedule off --path cut/new; "+restore+" --dry-run 2>&1 | grep 'cut/new has its own schedule'")
 }

@@ -261,6 +261,9 @@ func (w *world) bringBack(folder, now, old *node) {
 	for _, name := range old.kidNames() {
 		w.bringBack(now, now.kids[name], old.kids[name])
 	}
+	if now.isFolder() && now.family == nil && old.today.shut != nil { // it stands in for a removed folder
+		now.inherit(old.today)
+	}
 	now.perms = old.perms
 }
 
@@ -292,7 +295,7 @@ func (w *world) purge(User) *move {
 			}
 		}
 		w.forget(must, slices.DeleteFunc(spots, func(s spot) bool { return !slices.Contains(file(s).names, name) }))
-	}, "purge", "--root", at, "--yes")
+	}, "purge", "--root", at, "--yes", "--other-paths")
 }
 
 // forget takes files out of the model's history: those that it must, and of the doubtful ones those that are gone.

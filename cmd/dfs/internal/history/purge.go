@@ -19,7 +19,7 @@ import (
 )
 
 func newPurge(g *verbs) *cobra.Command {
-	var fromRoot, yes, dryRun, recursive bool
+	var fromRoot, yes, dryRun, recursive, otherPaths bool
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
 		Short: "Remove a file from all snapshots and from the trash",
@@ -39,7 +39,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
 				return g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry, Recursive: recursive})
+					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry, Recursive: recursive, OtherPaths: otherPaths})
 					return err
 				})
 			}
@@ -49,11 +49,12 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			if reply.Inodes == 0 {
 				return fmt.Errorf("%s: no snapshot and no trash has a file at this path", args[0])
 			}
+			printNotes(cmd, &adminpb.DiffReply{Notes: reply.Notes})
 			what := fmt.Sprintf("%s from %s, and %s from the trash", cli.Printable(args[0]), command.Count(int(reply.Snapshots), "snapshot"), command.Count(int(reply.Trashed), "version"))
 			if recursive {
 				what = command.Count(int(reply.Inodes), "file") + " of " + what
 			}
-			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
+			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good, with the versions under earlier names.\n", what); dryRun {
 				return nil
 			}
 			if err := command.Confirm(cmd, yes); err != nil {
@@ -68,6 +69,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also remove all files that were below a folder at PATH")
+	cmd.Flags().BoolVar(&otherPaths, "other-paths", false, "purge even if files have moved away or were restored elsewhere, and so lose their history there too")
 	command.RootFlag(cmd, &fromRoot)
 	return cmd
 }
