@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
@@ -39,6 +41,7 @@ type Estate struct {
 	lost    bool // changes are lost
 
 	heir       Heir
+	release    func() // stops keeping its sessions alive
 	receipts   *receipt.Book
 	inheriting atomic.Pointer[chan struct{}] // closed when the last request for leases has ended
 }
@@ -112,9 +115,12 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 			changes = append(changes, x)
 		}
 	}
-	ctx, cancel := fs.life.Bound(ctx)
+	alive, release := context.WithCancel(fs.ctx)
+	e.release = release
+	fs.life.Tasks.Go(func() { fs.link.Sustain(alive, h.Sessions) })
+	waking, cancel := fs.life.Bound(ctx) // each request has its own timeout, because there may be any number of files
 	defer cancel()
-	if err := fs.link.Rest.Enter(ctx); err != nil { // the client may have waited for long
+	if err := fs.link.Rest.Enter(waking); err != nil { // the client may have waited for long
 		return nil, err
 	}
 	defer fs.link.Rest.Leave()
@@ -217,6 +223,8 @@ func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, e
 
 // mutate sends changes under an earlier session. There are no replies if that has ended, or if the leader refuses the request.
 func (e *Estate) mutate(ctx context.Context, session dfs.SessionID, acked uint64, all ...*metapb.Mutation) ([]*metapb.MutationReply, error) {
+	ctx, cancel := e.fs.life.Bound(ctx)
+	defer cancel()
 	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.life.Journal.Load().Get(journal.LeaseTerm), Acked: acked, Mutations: all}
 	var reply *metapb.MutateReply
 	err := e.fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -291,8 +299,8 @@ func (e *Estate) sendLocks(ctx context.Context) error {
 	return nil
 }
 
-// lockMoves is how many files one request of moveLocks has. The leader takes no more.
-const lockMoves = 8
+// lockMoves is how many files one request of moveLocks has. The leader takes no more, and one of 0.3.0 only oldLockMoves.
+const lockMoves, oldLockMoves = 256, 8
 
 // beyondTakeover is above each sequence number that a process uses before it has taken the mount over.
 const beyondTakeover = 1 << 32
@@ -301,7 +309,13 @@ const beyondTakeover = 1 << 32
 func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
 	for _, from := range slices.Compact(slices.Sorted(slices.Values(append([]dfs.SessionID{e.session}, e.heir.Sessions...)))) {
 		for batch := range slices.Chunk(inos, lockMoves) {
-			if err := e.moveLocks(ctx, from, batch); err != nil {
+			err := e.moveLocks(ctx, from, batch)
+			if status.Code(err) == codes.InvalidArgument {
+				for err = nil; len(batch) > 0 && err == nil; batch = batch[min(len(batch), oldLockMoves):] {
+					err = e.moveLocks(ctx, from, batch[:min(len(batch), oldLockMoves)])
+				}
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -316,6 +330,8 @@ func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
 
 // moveLocks has the leader give an earlier session's locks of some files to this client.
 func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.Ino) error {
+	ctx, cancel := e.fs.life.Bound(ctx)
+	defer cancel()
 	s, skip := e.fs.link.Current.Load(), uint64(0)
 	if from != e.session {
 		skip = beyondTakeover
@@ -343,6 +359,7 @@ func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.I
 // Settle sets the locks again, writes the bytes again, and ends with FS.Reopen. opens and files are those of FS.Adopt.
 func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) error {
 	fs, j := e.fs, e.fs.life.Journal.Load()
+	e.release()
 	valid := int64(j.Get(journal.ValidUntil))
 	// Other clients may have got the leases that have expired, or that a new leader does not know.
 	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.LastTerm.Load())

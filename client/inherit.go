@@ -33,12 +33,16 @@ type inherited struct {
 func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) (reply *metapb.CloseSessionReply, err error) {
 	e, l := fs.estate.Load(), fs.leases
 	if e != nil {
+		var clean []uint64 // they come last, because they have no bytes to lose
 		for ino, f := range e.files {
-			if f.lease == nil && (f.writer != 0 || len(f.written)+len(f.stored) > 0) && len(req.Files) < inheritMax {
+			if f.lease == nil && len(f.written)+len(f.stored) > 0 {
 				req.Files = append(req.Files, uint64(ino))
+			} else if f.lease == nil && f.writer != 0 {
+				clean = append(clean, uint64(ino))
 			}
 		}
 		req.Reclaim = e.reclaim(req, names)
+		req.Files = append(req.Files, clean...)[:min(len(req.Files)+len(clean), inheritMax)]
 		done := make(chan struct{})
 		e.inheriting.Store(&done)
 		defer close(done)
@@ -72,7 +76,7 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 // for the session. So the result is nil while the kernel may use names that the list would not cover.
 func (e *Estate) reclaim(req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) *metapb.Reclaim {
 	j := e.fs.life.Journal.Load()
-	if !e.whole || len(req.Files) == inheritMax {
+	if !e.whole || len(req.Files) > inheritMax {
 		return nil
 	}
 	r := &metapb.Reclaim{LeaseTerm: j.Get(journal.LeaseTerm)}

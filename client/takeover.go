@@ -16,7 +16,7 @@ import (
 )
 
 // adoptMany is how many files of a dead process are opened at the same time.
-const adoptMany = 16
+const adoptMany = 64
 
 // Adopted is a file that a program has open through an earlier process of the mount.
 type Adopted struct {
@@ -125,6 +125,9 @@ func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
 // them. names lists them by folder. nil: they are unknown, and another client that changes such a
 // folder waits until the kernel has forgotten them.
 func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
+	if e := fs.estate.Load(); e != nil {
+		e.release()
+	}
 	until := fs.kernel.InheritNames(names)
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()

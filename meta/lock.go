@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"errors"
 
 	"dfs"
@@ -91,7 +92,11 @@ func (o *PutLocks) apply(tx *tx) (Reply, error) {
 		if _, is := mine.Conflict(l); is || !l.Valid() || l.Type == dfs.Unlocked || l.Kind == dfs.LockName {
 			return Reply{}, dfs.EINVAL
 		}
-		mine = mine.Set(l)
+		if n := len(mine) - 1; n >= 0 && cmp.Or(cmp.Compare(mine[n].Kind, l.Kind), cmp.Compare(mine[n].Owner, l.Owner), cmp.Compare(mine[n].End, l.Start)) < 0 {
+			mine = append(mine[:n], mine[n:].Set(l)...) // clients send them in order, and to sort thousands for each takes seconds
+		} else {
+			mine = mine.Set(l)
+		}
 	}
 	if len(mine) > 0 {
 		if _, err := tx.stale(o.Ino); err != nil {

@@ -24,7 +24,7 @@ type lateness struct {
 	round     time.Time // its begin
 	all, late int       // heartbeats in this round
 	behind    time.Time // when the leader last was
-	awake     time.Time // see watchPauses
+	awake     time.Time // see WatchPauses
 }
 
 // note counts a heartbeat.
@@ -44,17 +44,18 @@ func (l *lateness) spares(now, expired time.Time) bool {
 	return (l.paused(now) || now.Sub(l.behind) < behindFor) && now.Sub(expired) < behindWait
 }
 
-// paused reports whether the leader has just stood still, and watchPauses has not run since.
+// paused reports whether the leader has just stood still, and WatchPauses has not run since.
 func (l *lateness) paused(now time.Time) bool {
 	return !l.awake.IsZero() && now.Sub(l.awake) > pauseMin
 }
 
-// watchPauses notices that the leader's own process has stood still, as in a paused virtual machine. It could renew no
+// WatchPauses notices that the leader's own process has stood still, as in a paused virtual machine. It could renew no
 // lease meanwhile, so all sessions look silent, however few they are.
-func (t *Table) watchPauses() {
+func (t *Table) WatchPauses() {
 	for more := true; more; more = wait.For(t.term.Context(), pauseMin/4) {
 		t.mu.Lock()
 		t.notePauseLocked()
+		t.lateness.awake = time.Now()
 		t.mu.Unlock()
 	}
 }
@@ -65,7 +66,6 @@ func (t *Table) notePauseLocked() {
 	if t.lateness.paused(now) {
 		t.lateness.behind, t.stirred = now, now
 	}
-	t.lateness.awake = now
 }
 
 // KeepsBack reports whether a session's client sends fewer requests after a refusal. Each client that regains leases does.

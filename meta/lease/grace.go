@@ -14,7 +14,6 @@ import (
 
 // BeginGrace begins the grace period: the sessions may have valid leases of the last leader.
 func (t *Table) BeginGrace(sessions []meta.Session) {
-	t.term.Go(t.watchPauses)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range sessions {

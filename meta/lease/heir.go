@@ -3,6 +3,7 @@ package lease
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"dfs"
 	"dfs/meta"
@@ -125,8 +126,30 @@ func (t *Table) bequeathingLocked(id dfs.SessionID) *session {
 	return t.attachedLocked(id)
 }
 
-// lockMovesMax bounds the files of one Move, so that their locks fit in an entry of the log.
-const lockMovesMax = 8
+// Sustain counts a request of its heir as a heartbeat of a session. As there, a lease that is recalled for too long ends that.
+func (t *Table) Sustain(id dfs.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[id]
+	if s == nil || s.ends > 0 || !s.stuck.IsZero() {
+		return
+	}
+	t.stirLocked(s)
+	for _, h := range s.recalls {
+		if time.Since(h.recalled) > recallMax {
+			return
+		}
+	}
+	if s.seen = time.Now(); s.state == sessionAttached {
+		s.until = s.seen.Add(t.leaseTime() + t.leaseSlack())
+	}
+}
+
+// Bounds of one Move.
+const (
+	lockMovesMax = 256  // files
+	entryLocks   = 4096 // after so many locks, the next file begins another entry of the log
+)
 
 // Move gives locks of a session to its heir. One entry of the log takes and gives them, so they are free under no leader.
 // It reports false if one of the sessions has ended.
@@ -139,9 +162,10 @@ func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
 		q.Enter(heir, dfs.Ino(m.Ino))
 		defer q.Leave(heir, dfs.Ino(m.Ino))
 	}
-	var commands []meta.Command
+	var entries [][]meta.Command
 	err = q.term.Read(func(v meta.View) (err error) {
-		commands = nil
+		entries = nil
+		locks := entryLocks
 		for _, m := range req.Locks {
 			ino := dfs.Ino(m.Ino)
 			held, err := v.LocksOf(from, ino)
@@ -149,7 +173,11 @@ func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
 				return err
 			}
 			if len(held) > 0 { // else this is a repetition, or the last process was just unlocking
-				commands = append(commands,
+				if locks >= entryLocks {
+					entries, locks = append(entries, nil), 0
+				}
+				locks += len(held)
+				entries[len(entries)-1] = append(entries[len(entries)-1],
 					meta.Command{Time: g.Now(), Session: from, Seq: m.Seq, Acked: req.Locks[0].Seq, Op: &meta.PutLocks{Ino: ino}},
 					meta.Command{Time: g.Now(), Session: heir, Seq: m.HeirSeq, Acked: req.HeirAcked, Op: &meta.PutLocks{Ino: ino, Locks: held}})
 			}
@@ -160,6 +188,10 @@ func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
 	if err != nil || !moved {
 		return false, err
 	}
-	replies, err := g.Node().ProposeIn(q.term.Context(), q.term.Number(), commands)
-	return !slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Expired || r.Duplicate || r.Errno != dfs.OK }), g.Failure(err)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		var replies []meta.Reply
+		replies, err = g.Node().ProposeIn(q.term.Context(), q.term.Number(), entries[i])
+		moved = moved && !slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Expired || r.Duplicate || r.Errno != dfs.OK })
+	}
+	return moved, g.Failure(err)
 }

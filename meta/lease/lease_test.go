@@ -602,3 +602,17 @@ func TestPageLeaseIsRecalledOnlyForBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestHeirSustainsASessionUntilARecallIsOverdue(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt, began := table(t, 1, 2), time.Now()
+		lt.cfg.EndSession = func(id dfs.SessionID, done func(), _ string) { lt.Drop(id); done() }
+		read(t, lt, 1)
+		for done := begins(func() { read(t, lt, 2) }); !done(); time.Sleep(time.Second) {
+			lt.Sustain(1)
+		}
+		if waited := time.Since(began); waited < recallMax || waited > recallMax+2*leaseMax {
+			t.Errorf("the session ended after %v", waited)
+		}
+	})
+}

@@ -174,6 +174,7 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		if !l.leases.Knows(id) || !l.leases.Knows(heir) {
 			return &metapb.CloseSessionReply{}, nil
 		}
+		l.leases.Sustain(id)
 		moved, err := l.locks.Move(req)
 		return &metapb.CloseSessionReply{Moved: moved}, err
 	}

@@ -2,6 +2,8 @@ package locks
 
 import (
 	"context"
+	"slices"
+	"sync"
 
 	"dfs"
 	"dfs/client/internal/queue"
@@ -85,8 +87,12 @@ func (t *Table) SendAllLocks() {
 		}
 	}
 	l.Mu.Unlock()
-	for _, ino := range inos {
-		t.SendLocksOf(ino)
+	for batch := range slices.Chunk(inos, queue.Many) { // the queue joins them, and a new leader does not wait for long
+		var all sync.WaitGroup
+		for _, ino := range batch {
+			all.Go(func() { t.SendLocksOf(ino) })
+		}
+		all.Wait()
 	}
 }
 
