@@ -10,6 +10,13 @@ image.tag is the number {{ .Values.image.tag }}, and YAML drops the last zero of
 {{ $name }} is above the pod's limit of {{ div $limit 1048576 }}MiB, and the pod runs with a budget of {{ include "dfs.memory" (list $ $component) }}: make the limit twice {{ $name }}
 {{- end }}
 {{- end }}
+{{- range include "dfs.disks" . | fromJsonArray }}
+{{- if contains " /" . }}
+cluster.disks has {{ quote . }} as one folder: separate folders by commas
+{{- else if regexMatch "^/(dev|run|tmp)(/|$)" . }}
+cluster.disks has {{ . }}, where data may not outlive a reboot: mount the disk on a folder such as /srv/dfs, and name that
+{{- end }}
+{{- end }}
 {{- include "dfs.classMistakes" . }}
 {{- end }}
 

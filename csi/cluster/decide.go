@@ -85,7 +85,7 @@ func (v *view) needs(n *node) bool {
 	return n.server.Groups > 0 || !n.serverIs(dfs.ServerDrain)
 }
 
-// fragile reports whether some data has a single copy, so that no node with data may even restart.
+// fragile reports whether some data may have a single copy, so that no node with data may even restart.
 func (v *view) fragile() bool {
 	return slices.ContainsFunc(v.status.GetGroups(), func(g *adminpb.Group) bool { return dfs.Layout(g.Layout).Parity() == 0 })
 }
@@ -126,7 +126,7 @@ func (v *view) whyClosed() string {
 	case !v.mastersWhole():
 		return "a master is missing or catching up. If that lasts, " + more
 	case v.fragile():
-		return "some data has a single copy, so it moves to other nodes first. If that lasts, " + more
+		return "a folder or class has, or had, the policy copies=1, so all data moves off the node first. If that lasts, " + more
 	}
 	for _, n := range v.nodes {
 		if v.needs(n) && (n.server != nil && !(n.chunk.stays() && n.chunk.ready()) || n.member != nil && !n.master.stays()) {

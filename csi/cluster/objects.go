@@ -61,7 +61,12 @@ type workload struct {
 	Spec struct {
 		Replicas int
 		Template struct {
-			Spec struct{ NodeSelector map[string]string }
+			Spec struct {
+				NodeSelector map[string]string
+				Containers   []struct {
+					Resources struct{ Requests map[string]kube.Quantity }
+				}
+			}
 		}
 	}
 	Status struct {

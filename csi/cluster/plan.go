@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // site is what the operator knows while no leader answers it.
@@ -45,7 +46,7 @@ func (s *site) plan(masters int, hasPolicy bool) (p plan, err error) {
 	var held []string
 	for _, n := range s.nodes {
 		if n.Master != "" {
-			held = append(held, n.name)
+			held = append(held, fmt.Sprintf("%s (last written %s)", n.name, n.Written.Format(time.RFC3339)))
 		}
 	}
 	fresh := p.id == "" && !s.runs
@@ -53,7 +54,8 @@ func (s *site) plan(masters int, hasPolicy bool) (p plan, err error) {
 	case p.id != "" && !s.runs && len(held) == 0:
 		return p, oldData{fmt.Errorf("no node has the folder of a master of cluster %s. Bring back those nodes and their disks, correct cluster.masterDir, or restore a backup of the metadata", p.id)}
 	case len(held) > masters && len(s.labelled) < masters:
-		return p, fmt.Errorf("%s have the folder of a master, but cluster.masters is %d: raise it, or empty the folders of masters that were removed", strings.Join(held, ", "), masters)
+		// The admin chooses, because a wrong clock or a copied folder could make old metadata look new.
+		return p, fmt.Errorf("%s have the folder of a master, but cluster.masters is %d. If all were written until the end, raise it. Otherwise give the newest %[2]d nodes the label DRIVER/master=true: the other masters were removed", strings.Join(held, ", "), masters)
 	case len(s.nodes) < masters || fresh && !hasPolicy && len(s.nodes) < copiesDefault:
 		return p, fmt.Errorf("%d nodes can run a chunk server, which is too few: add nodes, or check cluster.nodeSelector, cluster.tolerations and the nodes' label DRIVER/storage. To try dfs on one node, use --set cluster.masters=1,cluster.policy=copies=1", len(s.nodes))
 	}

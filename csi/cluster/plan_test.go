@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 )
 
 func nodes(names string, surveys map[string]survey) (all []storageNode) {
@@ -48,7 +49,13 @@ func TestOnlyEmptyDisksGetAFounder(t *testing.T) {
 		"two clusters":                          {site: site{id: "y", nodes: nodes("a1 b1 c1", map[string]survey{"b1": master})}, refusal: "b1 has a folder of cluster x", protects: true},
 		"a disk that cannot be read":            {site: site{nodes: nodes("a1 b1 c1", map[string]survey{"b1": {Trouble: "EIO"}})}, refusal: "may have data", protects: true},
 		"the founder is gone":                   {site: site{founder: "d1", nodes: nodes("a1 b1 c1", nil)}, refusal: "may have made", protects: true},
-		"more folders than masters":             {site: site{nodes: nodes("a1 b1 c1", map[string]survey{"a1": master, "b1": master})}, masters: 1, refusal: "raise it"},
+		"the folder of a removed master": {
+			site: site{nodes: nodes("a1 b1 c1", map[string]survey{"a1": master, "b1": {Master: "x", Written: time.Unix(1e9, 0)}})}, masters: 1, refusal: "b1 (last written 2001-",
+		},
+		"the admin has chosen a folder": {
+			site: site{labelled: []string{"b1"}, nodes: nodes("a1 b1 c1", map[string]survey{"a1": master, "b1": master})}, masters: 1, want: plan{id: "x"},
+		},
+		"more folders than masters": {site: site{nodes: nodes("a1 b1 c1", map[string]survey{"a1": master, "b1": master})}, masters: 1, refusal: "raise it"},
 	} {
 		if c.masters == 0 {
 			c.masters = 3

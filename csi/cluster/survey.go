@@ -9,22 +9,24 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"dfs"
 )
 
 // survey says what the disks of a node hold. It travels in the status of the chunk server's pod.
 type survey struct {
-	Master  string   `json:"master,omitempty"`  // the cluster of the master's folder
-	Chunks  []string `json:"chunks,omitempty"`  // the clusters of the data folders
-	Trouble string   `json:"trouble,omitempty"` // a folder cannot be read, so it may be of any cluster
+	Master  string    `json:"master,omitempty"`  // the cluster of the master's folder
+	Written time.Time `json:"written,omitzero"`  // when that master last wrote its Raft log
+	Chunks  []string  `json:"chunks,omitempty"`  // the clusters of the data folders
+	Trouble string    `json:"trouble,omitempty"` // a folder cannot be read, so it may be of any cluster
 }
 
 // surveyOf cannot fail: a chunk server with one broken disk must still start.
 func surveyOf(masterDir string, dirs []string) (s survey) {
 	master, err := readMaster(masterDir)
 	if master.Cluster != 0 {
-		s.Master = master.Cluster.String()
+		s.Master, s.Written = master.Cluster.String(), lastWrite(filepath.Join(masterDir, "raft"))
 	}
 	var failed error
 	s.Chunks, failed = clustersOf(dirs)
@@ -32,6 +34,17 @@ func surveyOf(masterDir string, dirs []string) (s survey) {
 		s.Trouble = fmt.Sprintf("%.500s", err) // the kubelet cuts a long message
 	}
 	return s
+}
+
+// lastWrite returns the newest time of the files in a folder; zero if it can read none.
+func lastWrite(dir string) (last time.Time) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && info.ModTime().After(last) {
+			last = info.ModTime().UTC()
+		}
+	}
+	return last
 }
 
 // clustersOf returns the clusters that data folders have joined.

@@ -49,7 +49,7 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 		case isShutOut(err) || kube.IsNotFound(err): // the chart 0.3.0 gives no right to read it
 			rollout, err = false, nil
 		case err == nil:
-			err = d.selects(set, &node)
+			err = d.successorFits(set, &node)
 			if rollout = rollout || set.rolls() || err != nil; rollout && err == nil { // a rollback does not take SIGTERM back
 				err = d.successorWorks(ctx, set)
 			}
@@ -68,10 +68,17 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 	})
 }
 
-// selects returns an error if a node that is not retired would get no next pod. A node without a name could not be read.
-func (d *daemon) selects(set *workload, node *kube.Node) error {
+// successorFits returns an error if a node that is not retired would get no next pod. A node without a name could not be read.
+func (d *daemon) successorFits(set *workload, node *kube.Node) error {
 	if node.Name == "" || node.Labels[d.key(storageLabel)] == unused {
 		return nil
+	}
+	for _, c := range set.Spec.Template.Spec.Containers {
+		for _, name := range []string{"cpu", "memory"} {
+			if want, has := c.Resources.Requests[name], node.Status.Allocatable[name]; has.Value() > 0 && want.Value() > has.Value() {
+				return fmt.Errorf("the next pod requests %s of %s, and the node has only %s", want, name, has)
+			}
+		}
 	}
 	selector := set.Spec.Template.Spec.NodeSelector
 	for _, key := range slices.Sorted(maps.Keys(selector)) {

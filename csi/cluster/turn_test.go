@@ -17,10 +17,10 @@ import (
 func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 	pool := map[string]string{"pool": "storage"}
 	for name, c := range map[string]struct {
-		revision, hurry  string
-		cordoned         bool
-		selector, labels map[string]string
-		want             time.Duration
+		revision, hurry, cpu string
+		cordoned             bool
+		selector, labels     map[string]string
+		want                 time.Duration
 	}{
 		"a deleted pod": {revision: "old", want: time.Minute},
 		"a rollout":     {revision: "new", want: 5 * time.Minute},
@@ -28,6 +28,8 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 		"selected":      {revision: "old", selector: pool, labels: pool, want: time.Minute},
 		"not selected":  {revision: "old", selector: pool, want: 5 * time.Minute},
 		"retired":       {revision: "old", selector: pool, labels: map[string]string{"/" + storageLabel: unused}, want: time.Minute},
+		"fits":          {revision: "old", cpu: "500m", want: time.Minute},
+		"too large":     {revision: "old", cpu: "500", want: 5 * time.Minute},
 		"skip-turn":     {revision: "new", hurry: "true"},
 	} {
 		api := fakekube.Start(t).InMemory(func() bool { return false })
@@ -36,10 +38,11 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 			defer cancel()
 			d := daemon{kind: masterKind, node: "a", patience: time.Minute, release: release{api: api, namespace: "n", name: "dfs", logger: slog.New(slog.DiscardHandler)}}
 			node := kube.Node{Meta: kube.Meta{Name: "a", Labels: c.labels, Annotations: map[string]string{d.key(hurryNote): c.hurry}}}
-			node.Spec.Unschedulable = c.cordoned
+			node.Spec.Unschedulable, node.Status.Allocatable = c.cordoned, map[string]kube.Quantity{"cpu": "2"}
+			container := map[string]any{"resources": map[string]any{"requests": map[string]string{"cpu": c.cpu}}}
 			set := map[string]any{
 				"metadata": kube.Meta{Name: "dfs-master", Annotations: map[string]string{programsNote: "untried"}},
-				"spec":     map[string]any{"template": map[string]any{"spec": map[string]any{"nodeSelector": c.selector}}},
+				"spec":     map[string]any{"template": map[string]any{"spec": map[string]any{"nodeSelector": c.selector, "containers": []any{container}}}},
 				"status":   map[string]string{"currentRevision": "old", "updateRevision": c.revision},
 			}
 			if err := errors.Join(api.Create(ctx, kube.Nodes, node, nil), api.Create(ctx, path.Dir(d.pathOf(masterKind)), set, nil)); err != nil {

@@ -3,7 +3,10 @@ package kube
 import (
 	"net/url"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
+	"unicode"
 )
 
 // Paths of collections.
@@ -90,8 +93,20 @@ type Node struct {
 		} `json:"taints"`
 	} `json:"spec,omitzero"`
 	Status struct {
-		Conditions []Condition `json:"conditions"`
+		Conditions  []Condition         `json:"conditions"`
+		Allocatable map[string]Quantity `json:"allocatable,omitempty"`
 	} `json:"status,omitzero"`
+}
+
+// Quantity is an amount of a resource, such as 250m or 1Gi.
+type Quantity string
+
+// Value returns the amount as a number; 0 if it is none.
+func (q Quantity) Value() float64 {
+	digits := strings.TrimRightFunc(string(q), unicode.IsLetter)
+	n, _ := strconv.ParseFloat(digits, 64)
+	units := map[Quantity]float64{"m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50}
+	return n * units[q[len(digits):]]
 }
 
 // Pod is a group of containers on one node.
