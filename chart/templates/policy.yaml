@@ -14,7 +14,17 @@ spec:
   variables:
     - {name: was, expression: "oldObject.metadata.?annotations.orValue({})"}
     - {name: now, expression: "object.metadata.?annotations.orValue({})"}
+    - {name: oldPod, expression: "dyn(oldObject.spec).template.spec"}
+    - {name: newPod, expression: "dyn(object.spec).template.spec"}
   validations:
+    - expression: >-
+        !(request.name in ['{{ .Release.Name }}-node', '{{ .Release.Name }}-keeper']) || 'dfs.io/fewer-nodes' in variables.was ||
+        variables.newPod.?nodeSelector.orValue({}).all(key, variables.oldPod.?nodeSelector[?key] == variables.newPod.nodeSelector[?key]) &&
+        variables.oldPod.?tolerations.orValue([]).all(old, old in variables.newPod.?tolerations.orValue([])) &&
+        (!has(variables.newPod.affinity) || variables.newPod.?affinity == variables.oldPod.?affinity)
+      message: >-
+        this node.nodeSelector, node.affinity or node.tolerations may leave out nodes, whose pods would lose their mounts. If no such node uses a volume, first run
+        'kubectl annotate --namespace {{ .Release.Namespace }} daemonset {{ .Release.Name }}-node {{ .Release.Name }}-keeper dfs.io/fewer-nodes=true'
     {{- range $key, $message := dict
       "dfs.io/state-dir" "node.stateDir and driver cannot change without an uninstall, because the nodes find their mounts by "
       "dfs.io/master-dir" "the folder of the masters cannot change, also not by a new first disk: set cluster.masterDir=" }}

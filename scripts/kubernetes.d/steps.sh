@@ -79,6 +79,7 @@ step_install() {
   fails 'lacks /srv/dfs' chart upgrade dfs storage --reuse-values --dry-run=server --set 'cluster.disks={/srv/typo},cluster.masterDir=/srv/dfs/master'
   chart template dfs default --set 'cluster.disks={/srv/dfs}' --show-only templates/node.yaml |
     fails 'belongs to the release dfs in the namespace storage' kubectl create --dry-run=server --filename -
+  fails 'lose their mounts' ours patch daemonset dfs-keeper --dry-run=server --patch '{"spec": {"template": {"spec": {"nodeSelector": {"pool": "typo"}}}}}'
   fails 'lose their majority' ours scale statefulset dfs-master --replicas 0
   for name in master chunk keeper; do expect "the OOM score of the $name" "$(oom_score $name)" -997; done
   kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
