@@ -16,6 +16,16 @@ cluster.disks has {{ quote . }} as one folder: separate folders by commas
 {{- else if regexMatch "^/(dev|run|tmp)(/|$)" . }}
 cluster.disks has {{ . }}, where data may not outlive a reboot: mount the disk on a folder such as /srv/dfs, and name that
 {{- end }}
+{{- if hasPrefix (printf "%s/chunk/" .) (include "dfs.masterDir" $ | printf "%s/") }}
+cluster.masterDir is in {{ . }}/chunk, which belongs to the chunk server: take a folder such as {{ . }}/master
+{{- end }}
+{{- end }}
+{{- range $section := list "cluster" "controller" "node" "s3" }}
+{{- range $name, $resources := get $.Values $section }}
+{{- if and (lower $name | hasSuffix "resources") (toJson $resources | regexMatch "\"memory\":\"[0-9.]+m\"") }}
+{{ $section }}.{{ $name }} has memory with the unit m, which Kubernetes reads as thousandths of a byte: write Mi
+{{- end }}
+{{- end }}
 {{- end }}
 {{- include "dfs.classMistakes" . }}
 {{- end }}

@@ -45,6 +45,7 @@ step_values() {
   says 'warnings: .*nolock.*does not know' chart template dfs storage --set "$own,storageClass.mountOptions={noatime,nolock}"
   says 'warnings: .*tag in quotes' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.10}')
   says 'warnings: .*outlive a reboot.*by commas' chart template dfs storage --set 'cluster.disks={/dev/sdb,/srv/a /srv/b}'
+  says 'warnings: .*belongs to the chunk server.*chunkResources.*write Mi' chart template dfs storage --set "$own,cluster.masterDir=/srv/dfs/chunk,cluster.chunkResources.requests.memory=512m"
   says 'image: "dfs:1.5"' helm template "$repository/chart" --set "$own" --values <(echo 'image: {tag: 1.5}')
   says '--memory=192MiB' chart template dfs storage --set "$own,node.resources.limits.memory=256Mi"
   says '"memory":"953Mi"' chart template dfs storage --set "$own,cluster.masterResources.limits.memory=1G"
