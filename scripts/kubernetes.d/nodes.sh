@@ -9,7 +9,7 @@ node_names() { seq -f 'node-%g' "$(cat "$work/nodes")"; }
 
 # inside COMMAND... runs a command beside the control plane, as the admin of Kubernetes.
 inside() {
-  nsenter --target "$(cat "$work/pid")" --net --mount --pid --uts --ipc --wd="$PWD" env -i HOME="$work/home" TERM="${TERM:-dumb}" \
+  nsenter --target "$(cat "$work/pid")" --net --mount --pid --uts --ipc env -i --chdir="$PWD" HOME="$work/home" TERM="${TERM:-dumb}" \
     PATH="$work/root/bin:$tools/bin:$tools/conda/bin:/usr/sbin:/usr/bin:/sbin:/bin" KUBECONFIG="$work/admin.conf" DFS_KUBERNETES_TOOLS="$tools" "$@"
 }
 
