@@ -14,7 +14,7 @@ import (
 // Secret knows a cluster, it names one node whose master may make one.
 func (o *operator) found(ctx context.Context, v *view) error {
 	// The record was read before this: a founder that has begun shows in the record, or as a master that runs.
-	s := site{id: string(v.record.Data[idKey]), founder: string(v.record.Data[founderKey]), runs: healthy(ctx, o.masters, masterPorts)}
+	s := site{driver: o.driver, id: string(v.record.Data[idKey]), founder: string(v.record.Data[founderKey]), runs: healthy(ctx, o.masters, masterPorts)}
 	preselected := v.has(func(n *node) bool { return n.storage == stores })
 	for _, n := range v.nodes {
 		if n.labelled {

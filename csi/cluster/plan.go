@@ -10,7 +10,8 @@ import (
 
 // site is what the operator knows while no leader answers it.
 type site struct {
-	id, founder string   // of the record
+	id, founder string // of the record
+	driver      string
 	runs        bool     // a master knows a leader
 	labelled    []string // nodes of masters
 	nodes       []storageNode
@@ -55,9 +56,9 @@ func (s *site) plan(masters int, hasPolicy bool) (p plan, err error) {
 		return p, oldData{fmt.Errorf("no node has the folder of a master of cluster %s. Bring back those nodes and their disks, correct cluster.masterDir, or restore a backup of the metadata", p.id)}
 	case len(held) > masters && len(s.labelled) < masters:
 		// The admin chooses, because a wrong clock or a copied folder could make old metadata look new.
-		return p, fmt.Errorf("%s have the folder of a master, but cluster.masters is %d. If all were written until the end, raise it. Otherwise give the newest %[2]d nodes the label DRIVER/master=true: the other masters were removed", strings.Join(held, ", "), masters)
+		return p, fmt.Errorf("%s have the folder of a master, but cluster.masters is %d. If all were written until the end, raise it. Otherwise give the newest %[2]d nodes the label %s/master=true: the other masters were removed", strings.Join(held, ", "), masters, s.driver)
 	case len(s.nodes) < masters || fresh && !hasPolicy && len(s.nodes) < copiesDefault:
-		return p, fmt.Errorf("%d nodes can run a chunk server, which is too few: add nodes, or check cluster.nodeSelector, cluster.tolerations and the nodes' label DRIVER/storage. To try dfs on one node, use --set cluster.masters=1,cluster.policy=copies=1", len(s.nodes))
+		return p, fmt.Errorf("%d nodes can run a chunk server, which is too few: add nodes, or check cluster.nodeSelector, cluster.tolerations and the nodes' label %s/storage. To try dfs on one node, use --set cluster.masters=1,cluster.policy=copies=1", len(s.nodes), s.driver)
 	}
 	p.add = s.choose(masters)
 	if all := slices.Concat(s.labelled, p.add); fresh && p.founder == "" {
