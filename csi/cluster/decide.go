@@ -85,11 +85,6 @@ func (v *view) needs(n *node) bool {
 	return n.server.Groups > 0 || !n.serverIs(dfs.ServerDrain)
 }
 
-// fragile reports whether some data may have a single copy, so that no node with data may even restart.
-func (v *view) fragile() bool {
-	return slices.ContainsFunc(v.status.GetGroups(), func(g *adminpb.Group) bool { return dfs.Layout(g.Layout).Parity() == 0 })
-}
-
 // leaves reports whether data and master shall move off a node. One drained node probably reboots, so nothing moves for it
 // until a second node waits.
 func (v *view) leaves(n *node) bool {
@@ -97,7 +92,8 @@ func (v *view) leaves(n *node) bool {
 		return true
 	}
 	waits := func(o *node) bool { return o != n && o.cordoned && v.needs(o) }
-	return n.cordoned && (n.evacuating || v.fragile() || n.drained() && v.has(waits))
+	begun := n.evacuating && !n.serverIs(dfs.ServerUp) // a move that the leader has refused ends with its reason
+	return n.cordoned && (begun || v.single > 0 || n.drained() && v.has(waits))
 }
 
 func (d *decision) tendGuard(n *node) {
@@ -125,8 +121,9 @@ func (v *view) whyClosed() string {
 		return v.unwell + ". If a node is gone for good, " + more
 	case !v.mastersWhole():
 		return "a master is missing or catching up. If that lasts, " + more
-	case v.fragile():
-		return "a folder or class has, or had, the policy copies=1, so all data moves off the node first. If that lasts, " + more
+	case v.single > 0:
+		return "some files, or their snapshots or trash, have the policy copies=1, so all data moves off the node first. " +
+			"If that lasts, delete the claims and snapshots of classes with that policy, or " + more
 	}
 	for _, n := range v.nodes {
 		if v.needs(n) && (n.server != nil && !(n.chunk.stays() && n.chunk.ready()) || n.member != nil && !n.master.stays()) {

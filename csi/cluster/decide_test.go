@@ -28,9 +28,9 @@ func newPool() pool {
 	v := &view{wanted: 3, optIn: true, status: &adminpb.StatusReply{Leader: "a", Groups: []*adminpb.Group{{Layout: uint32(dfs.DefaultLayout)}}}}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		n := &node{name: name, known: true, ready: true, storage: stores, guarded: true, guard: readyPod(), chunk: readyPod()}
-		n.server = &adminpb.Server{State: dfs.ServerUp.String(), Groups: 9}
+		n.server = &adminpb.Server{Name: name, State: dfs.ServerUp.String(), Groups: 9}
 		if v.nodes = append(v.nodes, n); name != "d" {
-			n.labelled, n.master, n.member = true, readyPod(), &adminpb.Master{Alive: true}
+			n.labelled, n.master, n.member = true, readyPod(), &adminpb.Master{Name: name, Alive: true}
 			v.status.Masters = append(v.status.Masters, n.member)
 		}
 	}
@@ -39,6 +39,11 @@ func newPool() pool {
 
 func (p pool) dies(n *node) {
 	n.ready, n.member.Alive, n.server.State, n.server.Groups, p.unwell = false, false, dfs.ServerDown.String(), 0, "SERVER_DOWN"
+}
+
+func (p pool) hadSingleCopies(bytes *uint64) {
+	p.status.Groups[0].Layout, p.status.Servers = 1<<3, []*adminpb.Server{p.a.server, p.b.server, p.c.server, p.d.server}
+	p.learn(p.status, &adminpb.RestartTurnReply{SingleBytes: bytes})
 }
 
 func (n *node) drain() { n.cordoned, n.guard = true, nil }
@@ -65,7 +70,10 @@ func TestRulesOfTheOperator(t *testing.T) {
 		}, "one of 3 may go"},
 		"uncordoned":               {func(p pool) { p.d.evacuating, p.d.server.State = true, dfs.ServerDrain.String() }, "d: use the chunk server again, one of 4 may go"},
 		"an admin drains a server": {func(p pool) { p.d.server.State = dfs.ServerDrain.String() }, "one of 4 may go"},
-		"single copies":            {func(p pool) { p.status.Groups[0].Layout, p.d.cordoned = 1<<3, true }, "d: move the data away, d: DrainWaits"},
+		"single copies":            {func(p pool) { p.hadSingleCopies(new(uint64(1))); p.d.cordoned = true }, "d: move the data away, d: DrainWaits"},
+		"uncounted single copies":  {func(p pool) { p.hadSingleCopies(nil); p.d.cordoned = true }, "d: DrainWaits"},
+		"deleted single copies":    {func(p pool) { p.hadSingleCopies(new(uint64)); p.d.cordoned = true }, "one of 4 may go"},
+		"a refused move":           {func(p pool) { p.d.cordoned, p.d.evacuating = true, true }, "d: use the chunk server again, one of 4 may go"},
 		"briefly dead":             {func(p pool) { p.dies(p.a) }, ""},
 		"long dead":                {func(p pool) { p.dies(p.a); p.a.lost = true }, "a: remove the master, a: run no master"},
 		"deleted, without a spare": {func(p pool) { p.dies(p.a); p.a.deleted, p.a.guard, p.d.ready = true, nil, false }, "a: remove the chunk server, a: MasterStays"},

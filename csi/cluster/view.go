@@ -32,6 +32,7 @@ type view struct {
 
 	status *adminpb.StatusReply // nil: no leader has answered
 	unwell string               // why the cluster can spare no daemon now
+	single uint64               // bytes with a single copy. While there are any, no node with data can be spared
 }
 
 // node is a machine with all that runs there. Its daemons have its name.
@@ -141,13 +142,15 @@ func (o *operator) consult(ctx context.Context, v *view) {
 	case len(status.Masters) == 0: // a leader that doubts its metadata lists nothing
 		v.unwell = "the leader does not serve yet: see 'dfs status'"
 	default:
-		v.learn(status, turn.Wait)
+		v.learn(status, turn)
 	}
 }
 
-func (v *view) learn(status *adminpb.StatusReply, unwell string) {
-	v.status, v.unwell = status, unwell
-	if unwell == "" && status.Repair.GetEpoch() != status.Epoch {
+func (v *view) learn(status *adminpb.StatusReply, turn *adminpb.RestartTurnReply) {
+	v.status, v.unwell, v.single = status, turn.Wait, turn.GetSingleBytes()
+	// The groups of a policy outlive its last file. They only say that there may be single copies.
+	uncounted := turn.SingleBytes == nil && slices.ContainsFunc(status.Groups, func(g *adminpb.Group) bool { return dfs.Layout(g.Layout).Parity() == 0 })
+	if v.unwell == "" && (uncounted || status.Repair.GetEpoch() != status.Epoch) {
 		v.unwell = "the leader is still counting the copies"
 	}
 	servers, members := map[string]*adminpb.Server{}, map[string]*adminpb.Master{}

@@ -343,11 +343,14 @@ func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 	x.setMissingLocked(pg, id, missingPart{})
 }
 
-// freeLocked adds a chunk to the figures of dead bytes, or takes it away with n -1.
+// freeLocked adds a chunk to the figures of live and dead bytes, or takes it away with n -1.
 //
 // +checklocks:x.mu
 func (x *chunkIndex) freeLocked(id dfs.ChunkID, k chunkRecord, n int) {
 	x.state.Usage.add(k, n)
+	if id.Layout().Parity() == 0 {
+		x.state.Single += uint64(n) * k.live
+	}
 	width := id.Layout().Width()
 	switch {
 	case k.sealed && k.live == 0:

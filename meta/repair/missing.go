@@ -30,6 +30,7 @@ type State struct {
 	Dead     uint64    // chunks without live bytes
 	DeadRaw  uint64    // bytes that they take on all servers
 	DyingRaw uint64    // reclaimable bytes of the rest
+	Single   uint64    // live bytes in layouts without redundancy
 	Usage    Usage
 	pinned   map[dfs.PG]bool
 }

@@ -24,7 +24,8 @@ type restarts struct {
 	since  time.Time
 }
 
-// RestartTurn lets daemons restart one at a time, while the cluster can do without one.
+// RestartTurn lets daemons restart one at a time, while the cluster can do without one. Single copies hold up no
+// restart, or no upgrade could end. The reply has their size, for a caller whose machine may not come back.
 func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnRequest) (*adminpb.RestartTurnReply, error) {
 	l := s.leading.Load()
 	if l == nil {
@@ -34,15 +35,21 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 	if err != nil {
 		return nil, err
 	}
+	reply := &adminpb.RestartTurnReply{}
+	if chunks := l.keeper.State(); chunks.Epoch != 0 {
+		reply.SingleBytes = &chunks.Single
+	}
 	for _, m := range st.Mutes { // a muted fault is still there
 		st.Reasons = append(st.Reasons, m.Reasons...)
 	}
 	for _, r := range st.Reasons {
 		if health.Find(r.Code).StopsRestarts && (r.Code != "SERVER_DOWN" || missesServer(s.mapNow(), st.Servers)) {
-			return &adminpb.RestartTurnReply{Wait: r.Code + ": " + r.Message}, nil
+			reply.Wait = r.Code + ": " + r.Message
+			return reply, nil
 		}
 	}
-	return &adminpb.RestartTurnReply{Wait: l.restarts.ask(req, l.began)}, nil
+	reply.Wait = l.restarts.ask(req, l.began)
+	return reply, nil
 }
 
 // missesServer reports whether a placement group still has its home on a server that is down. A server whose data is

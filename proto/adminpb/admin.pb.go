@@ -1069,7 +1069,8 @@ func (x *RestartTurnRequest) GetDone() bool {
 
 type RestartTurnReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Wait          string                 `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"` // why the caller has to wait; empty: it goes on
+	Wait          string                 `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`                                         // why the caller has to wait; empty: it goes on
+	SingleBytes   *uint64                `protobuf:"varint,2,opt,name=single_bytes,json=singleBytes,proto3,oneof" json:"single_bytes,omitempty"` // of files, trash and snapshots, that are stored with copies=1; absent: not counted yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1109,6 +1110,13 @@ func (x *RestartTurnReply) GetWait() string {
 		return x.Wait
 	}
 	return ""
+}
+
+func (x *RestartTurnReply) GetSingleBytes() uint64 {
+	if x != nil && x.SingleBytes != nil {
+		return *x.SingleBytes
+	}
+	return 0
 }
 
 type LocksRequest struct {
@@ -7984,9 +7992,11 @@ const file_admin_proto_rawDesc = "" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"<\n" +
 	"\x12RestartTurnRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\bR\x04done\"&\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"_\n" +
 	"\x10RestartTurnReply\x12\x12\n" +
-	"\x04wait\x18\x01 \x01(\tR\x04wait\"$\n" +
+	"\x04wait\x18\x01 \x01(\tR\x04wait\x12&\n" +
+	"\fsingle_bytes\x18\x02 \x01(\x04H\x00R\vsingleBytes\x88\x01\x01B\x0f\n" +
+	"\r_single_bytes\"$\n" +
 	"\fLocksRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\"J\n" +
 	"\n" +
@@ -8895,6 +8905,7 @@ func file_admin_proto_init() {
 	if File_admin_proto != nil {
 		return
 	}
+	file_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[32].OneofWrappers = []any{
 		(*Question_Where)(nil),
 		(*Question_Snapshots)(nil),

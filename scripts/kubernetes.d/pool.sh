@@ -25,6 +25,18 @@ read_files() {
   gone pod checker
 }
 
+single_copies_hold_up_a_drain() {
+  { class single '{"policy": "copies=1"}' && claim scratch ReadWriteOnce 1Gi '.storageClassName = "single"' && pod a node-1 scratch; } | apply
+  running a
+  within a 'head -c 200000 /dev/urandom >/scratch/f; sync /scratch/f'
+  kubectl cordon node-3 >/dev/null
+  event node-3 'cannot spare this node.*copies=1'
+  await 30 says '^0$' field --namespace storage poddisruptionbudget dfs-guard .status.disruptionsAllowed
+  gone pod/a pvc/scratch storageclass/single
+  can_spare_a_node
+  kubectl uncordon node-3 >/dev/null
+}
+
 step_drain() {
   local name drains=() drained
   write_files
@@ -33,6 +45,7 @@ step_drain() {
   expect 'data on a node that nobody has chosen' "$(ls -A "$work/node-4/srv/dfs/chunk")" ''
   says 'safe-to-evict":"false' field --namespace storage pod "$(pod_of guard node-1)" .metadata.annotations
   can_spare_a_node
+  single_copies_hold_up_a_drain
   : >"$work/drained"
   for name in $(node_names); do
     { if drain "$name"; then echo "$name" >>"$work/drained"; fi; } &

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/internal/virtualtime"
 	"dfs/proto/adminpb"
@@ -87,5 +88,31 @@ func TestServerWhoseDataIsRebuiltHoldsUpNoRestart(t *testing.T) {
 				return err
 			})
 		})
+	})
+}
+
+func TestSingleCopiesCountUntilTheirFilesAreGone(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		counts := func(want uint64) {
+			t.Helper()
+			c.Eventually("the count", func() error {
+				return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+					r, err := adminpb.NewAdminClient(conn).RestartTurn(ctx, &adminpb.RestartTurnRequest{Done: true})
+					if err == nil && (r.SingleBytes == nil || *r.SingleBytes != want) {
+						return fmt.Errorf("got %v, want %d bytes", r, want)
+					}
+					return err
+				})
+			})
+		}
+		c.briefly(t, func(u user) {
+			u.writeFile("/three", content(1, 7000))
+			one, err := dfs.ParseLayout("copies=1")
+			c.ok(errors.Join(err, u.fs.SetPolicy(t.Context(), root, dfs.RootIno, one)))
+			u.writeFile("/one", content(2, 5000))
+		})
+		counts(5000)
+		c.briefly(t, func(u user) { u.unlink(dfs.RootIno, "one") })
+		counts(0)
 	})
 }
