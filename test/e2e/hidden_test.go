@@ -161,7 +161,8 @@ func TestCommandsTakeThePathOfThen(t *testing.T) {
 		echo two >same; touch -d 2020-01-01 same; dfs log same | grep -q snapshots/s/same
 		mv site site.old; mv site.new site; grep -q good $(dfs log site/index | awk '/snapshots/ {print $1}')
 		dfs snapshot restore site --at s --yes 2>&1 | grep 'was /site.new'; grep -q good site/index
-		dfs purge site/index --yes; test ! -e .dfs-snapshots/s/site/index -a ! -e .dfs-snapshots/s/site.new/index`,
+		dfs purge site/index --yes 2>&1 | grep "site.old/index.*Nothing was purged"
+		dfs purge site/index --other-paths --yes; test ! -e .dfs-snapshots/s/site/index -a ! -e .dfs-snapshots/s/site.new/index`,
 		"rm x; mkdir x; touch x/y; dfs snapshot restore x --at s --yes; grep -q file x",
 		`echo new >app/k; mv app/k app/key; rm -r app; mkdir app; dfs purge app/key --yes; test "$(ls .dfs-trash/app)" = work
 		dfs trash restore app/work; grep -q w app/work/f`,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/client"
 	"dfs/proto/adminpb"
 )
 
@@ -218,7 +220,43 @@ func (c *cluster) apply(path string, ino dfs.Ino) error {
 	})
 }
 
-// jobsDone returns which jobs are not done.
+// applyAll starts a conversion that has no reason to leave anything out.
+func (c *cluster) applyAll() error {
+	fs, err := c.dial("admin-last", func() {})
+	if err != nil {
+		return err
+	}
+	top, err := fs.Stat(context.Background(), "/")
+	if err == nil {
+		err = keepPolicies(fs, top)
+	}
+	if err = errors.Join(err, fs.Close()); err != nil {
+		return err
+	}
+	return c.apply("/", dfs.RootIno)
+}
+
+// keepPolicies confirms the policy of each subfolder that differs from its parent, as a failed conversion advises.
+func keepPolicies(fs *client.FS, dir dfs.Attr) error {
+	for cookie := uint64(0); ; {
+		l, err := fs.ReadDir(context.Background(), root, dir.Ino, cookie, 1000, true)
+		for _, e := range l.Entries {
+			if cookie = e.Cookie; e.Type != dfs.TypeDir {
+				continue
+			}
+			if e.Attr.Layout != dir.Layout {
+				err = errors.Join(err, fs.SetPolicy(context.Background(), root, e.Ino, e.Attr.Layout))
+			}
+			err = errors.Join(err, keepPolicies(fs, e.Attr))
+		}
+		if err != nil || len(l.Entries) == 0 {
+			return err
+		}
+	}
+}
+
+// jobsDone returns which jobs are not done. Those before the last may have failed for a subfolder, because convert sets
+// the policy of one folder only.
 func (c *cluster) jobsDone() error {
 	var list []*adminpb.Job
 	err := c.ask(func(ctx context.Context, a adminpb.AdminClient) error {
@@ -226,8 +264,10 @@ func (c *cluster) jobsDone() error {
 		list = reply.GetJobs()
 		return err
 	})
-	for _, j := range list {
-		if j.Kind == "convert" && j.State != "done" {
+	list = slices.DeleteFunc(list, func(j *adminpb.Job) bool { return j.Kind != "convert" })
+	for i, j := range list {
+		excused := i < len(list)-1 && j.State == "failed" && strings.Contains(j.Error, "this folder has inherited")
+		if j.State != "done" && !excused {
 			err = errors.Join(err, fmt.Errorf("job %s of %s %s: %s %s", j.Id, j.Target, j.State, j.Text, j.Error))
 		}
 	}

@@ -341,7 +341,7 @@ func (r *run) end(rng *rand.Rand) {
 	}
 	r.endKeeper()
 	if has(r.faults, "convert") {
-		if !c.until("last conversion", healTimeout, askEvery, func() error { return c.apply("/", dfs.RootIno) }) ||
+		if !c.until("last conversion", healTimeout, askEvery, c.applyAll) ||
 			!c.until("end of all jobs", healTimeout, askEvery, c.jobsDone) || !c.until("files kept as they should be", healTimeout, askEvery, r.keptAs) {
 			return
 		}
