@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"strconv"
 
 	"dfs"
@@ -28,6 +29,9 @@ func (c census) take(ctx context.Context) error {
 		return nil
 	}
 	m, met := s.group.Map(), s.cfg.Server().Met()
+	if !s.cfg.KeepsUnknown() { // a node that the list lacks has ended (see CheckListed), and must not show as valid again
+		maps.DeleteFunc(met, func(who auth.Identity, _ string) bool { return who.Role == auth.Node })
+	}
 	for more := true; more; {
 		err := c.l.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
 			all, err := c.working(v, m, met)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,6 +56,11 @@ func TestCertificateEndsWithItsNodeOrItsNextKey(t *testing.T) {
 		k.pod(t, id, "a").writeFile("/f", []byte("new"))
 		k.nodes["a"] = old
 		ended("a")
+		list, err := authpb.NewAuthClient(c.leaderFor(c.admin())).List(t.Context(), &authpb.ListRequest{})
+		c.ok(err)
+		if nodes := slices.DeleteFunc(list.Certificates, func(x *authpb.Certificate) bool { return x.Role != uint32(auth.Node) }); len(nodes) != 1 {
+			t.Errorf("want only the new key of a in the list, got %v", nodes)
+		}
 	})
 }
 
