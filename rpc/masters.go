@@ -508,6 +508,7 @@ func (m *Masters) ask(addrs []string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, helloTimeout)
 	defer cancel()
 	var hearsay answer
+	var leading []answer
 	var named []string // by each master that has answered, as the leader
 	hellos := map[uint64]*metapb.HelloReply{}
 	all, alien := 0, 0
@@ -531,7 +532,7 @@ func (m *Masters) ask(addrs []string) error {
 			hellos[a.hello.Node] = a.hello
 			named = append(named, a.hello.LeaderAddr)
 			if a.hello.Leading || a.hello.Leader != 0 && a.hello.Leader == a.hello.Node {
-				named = append(named, a.addr)
+				named, leading = append(named, a.addr), append(leading, a)
 				m.elect(a.addr, a.hello.Term)
 			} else if a.hello.LeaderAddr != "" && (hearsay.hello == nil || a.hello.Term > hearsay.hello.Term) {
 				hearsay = a
@@ -543,6 +544,7 @@ func (m *Masters) ask(addrs []string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.changeAddressLocked(leading)
 	m.searched = true
 	m.doubted = len(named) > 0 && !slices.Contains(named, m.leader)
 	if m.followed = silentLeader(hellos); m.followed != "" {
@@ -571,16 +573,36 @@ func silentLeader(hellos map[uint64]*metapb.HelloReply) string {
 	return ""
 }
 
-// elect makes addr the leader, unless one of a later term is known.
+// elect makes addr the leader, unless that of this term or a later one is known. One leader answers at both its name and
+// its address. To change between them would cancel the calls under way, and an admin's change would be made twice.
 func (m *Masters) elect(addr string, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.leader != "" && m.leader != addr && term < m.term {
+	if m.leader != "" && m.leader != addr && term <= m.term {
 		return
 	}
+	m.followLocked(addr, term)
+}
+
+// followLocked believes a master that has said itself that it leads.
+//
+// +checklocks:m.mu
+func (m *Masters) followLocked(addr string, term uint64) {
 	delete(m.trouble, addr)
 	m.lastTerm = term
 	m.setLeaderLocked(addr, term)
+}
+
+// changeAddressLocked takes another address of the leader, if the one in use is not among those at which it has answered.
+//
+// +checklocks:m.mu
+func (m *Masters) changeAddressLocked(leading []answer) {
+	if m.leader == "" || slices.ContainsFunc(leading, func(a answer) bool { return a.addr == m.leader }) {
+		return
+	}
+	if i := slices.IndexFunc(leading, func(a answer) bool { return a.hello.Term == m.term }); i >= 0 {
+		m.followLocked(leading[i].addr, m.term)
+	}
 }
 
 // learn keeps what a master has said about the cluster.

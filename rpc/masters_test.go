@@ -484,3 +484,38 @@ func TestConnectionStaysWhileItCarriesAStream(t *testing.T) {
 		}
 	})
 }
+
+func TestSecondAddressOfTheLeaderRepeatsNoCall(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 1)
+		c.elect("master-1:1")
+		l, err := c.net.Listen("alias:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := NewServer(func() dfs.ClusterID { return c.cluster })
+		metapb.RegisterClusterServer(s, &fakeMaster{c: c, id: 1, addr: "master-1:1"})
+		metapb.RegisterMetaServer(s, &fakeMaster{c: c, id: 1, addr: "master-1:1"})
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer s.Stop()
+		serving.Go(func() { _ = s.Serve(l) })
+
+		m, tries := c.masters("master-1:1", "alias:1"), 0
+		err = m.Call(within(t, 5*time.Second), func(ctx context.Context, _ *grpc.ClientConn) error {
+			tries++
+			time.Sleep(2 * suspectAfter) // long enough for another search
+			return ctx.Err()
+		})
+		if err != nil || tries != 1 {
+			t.Fatalf("%d tries: %v", tries, err)
+		}
+
+		used, _ := m.Leader(t.Context()) // it is known
+		c.net.Cut("client", used)
+		defer c.net.Heal("client", used)
+		if _, err := ask(within(t, tryTimeout), m); err != nil {
+			t.Errorf("with only the other address: %v", err)
+		}
+	})
+}
