@@ -208,7 +208,7 @@ func (v View) LeavesOut(a *dfs.Attr) (bool, error) {
 type leftOutError struct{}
 
 func (leftOutError) Error() string {
-	return "the snapshot leaves this out: it had a schedule of its own, or is a hard link into another area"
+	return "the snapshot leaves this out: it had a schedule of its own, or is a hard link into another subvolume"
 }
 func (leftOutError) Unwrap() error { return dfs.ENOENT }
 

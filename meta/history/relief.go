@@ -220,7 +220,7 @@ func (r *relief) hurryFor(cuts []query.Cut) error {
 	k := r.k
 	if len(cuts) > 0 {
 		if !k.room.yieldedWithin(yieldShown) {
-			k.term.Logger().Warn("space is short: scheduled snapshots and trash go early", "first of area", cuts[0].Area)
+			k.term.Logger().Warn("space is short: scheduled snapshots and trash go early", "first of subvolume", cuts[0].Area)
 		}
 		k.room.noteYield()
 	}
@@ -249,7 +249,7 @@ func (k *Keeper) carryOut(ctx context.Context, cuts []query.Cut) error {
 		for _, c := range cuts {
 			bytes += c.Bytes
 		}
-		k.term.Logger().Info("history goes early", "first of area", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
+		k.term.Logger().Info("history goes early", "first of subvolume", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
 	}
 	upTo := map[dfs.Ino]query.TrashPlace{}
 	for _, c := range cuts {

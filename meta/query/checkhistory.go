@@ -91,9 +91,9 @@ func (c *checker) judgeHistories(sums map[dfs.Ino]uint64) {
 	sums[0] += 0
 	for _, area := range slices.Sorted(maps.Keys(sums)) {
 		if n, err := c.v.HistoryBytes(area); err == nil && n != sums[area] {
-			c.other("area %d has %d bytes of old extents, and counts %d", area, sums[area], n)
+			c.other("subvolume %d has %d bytes of old extents, and counts %d", area, sums[area], n)
 		} else if err != nil && area != 0 { // the check of the counters reports the rest
-			c.other("the history of area %d: %v", area, err)
+			c.other("the history of subvolume %d: %v", area, err)
 		}
 	}
 }

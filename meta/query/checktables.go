@@ -19,7 +19,7 @@ func (c *checker) readAreas() {
 		}
 		in, err := c.v.InodeRow(folder)
 		if err == nil && (in == nil || !in.IsDir() || in.Area != folder) {
-			c.ino(folder, "is an area, and no folder with its own number")
+			c.ino(folder, "is a subvolume, and no folder with its own number")
 		}
 		return err
 	})
@@ -34,7 +34,7 @@ func (c *checker) readHistoryLimits() {
 		}
 		is, _, err := c.v.Area(area)
 		if err == nil && !is {
-			c.ino(area, "has a limit of history, and is no area")
+			c.ino(area, "has a limit of history, and is no subvolume")
 		}
 		return err
 	})
