@@ -7,8 +7,8 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -61,7 +61,7 @@ func (in *inode) queueAnchor() *anchor {
 	if in.syncs > 0 || in.attr.Size > 0 || !u.IsDirty() || len(u.Submitted) > 0 || u.KillSuid || u.TruncateAt != data.Forever || u.End > dfs.RecordBytes {
 		return nil
 	}
-	if now := fs.cfg.Clock(); now-fs.files.syncedNew.Swap(now) > int64(anchorGap) || !predict.Anchors.On() {
+	if now := fs.cfg.Clock(); now-fs.files.syncedNew.Swap(now) > int64(anchorGap) || !heuristic.Anchors.On() {
 		return nil
 	}
 	a := &anchor{}

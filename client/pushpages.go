@@ -4,7 +4,7 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
-	"dfs/client/internal/predict"
+	"dfs/internal/heuristic"
 	"dfs/rpc"
 )
 
@@ -19,7 +19,7 @@ const pushBytes = 128 << 10
 func (f *File) PushPages(store func([]byte) bool) bool {
 	in := f.in
 	size := f.KnownSize()
-	if !predict.PushPages.On() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
+	if !heuristic.PushPages.On() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
 		return false
 	}
 	if attr, _ := in.fs.cachedAttr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {

@@ -11,8 +11,8 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/predict"
 	"dfs/internal/activity"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 )
 
@@ -273,7 +273,7 @@ func (r *recall) end() bool {
 	case r.downgrade:
 		l.Downgrade(n, r.serial)
 	default:
-		if r.keepsNames = predict.Missed.On() && l.KeepNames(n, r.serial); r.keepsNames {
+		if r.keepsNames = heuristic.Missed.On() && l.KeepNames(n, r.serial); r.keepsNames {
 			r.fs.advice.KeepListing(r.ino, n.Whole())
 		}
 		valid := r.fs.kernel.KeptPages.Valid(n)

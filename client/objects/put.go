@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/heuristic"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -147,7 +148,7 @@ func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.Ob
 	defer w.close()
 	buf.Hold()
 	seq := w.submit(0, buf, false)
-	if len(buf.Bytes) <= convoyBytes {
+	if len(buf.Bytes) <= convoyBytes && heuristic.Convoys.On() {
 		defer s.convoys.leave(s.convoys.join())
 	} else {
 		s.app.Push()

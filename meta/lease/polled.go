@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 // Bounds of polled folders.
@@ -38,7 +39,7 @@ type poller struct {
 func (p *polls) recalled(folder dfs.Ino, session dfs.SessionID) {
 	f, now := p.folders[folder], time.Now()
 	if f == nil {
-		if len(p.folders) >= pollersMax/pollersMin {
+		if len(p.folders) >= pollersMax/pollersMin || !heuristic.PolledFolders.On() {
 			return
 		}
 		f = &polledFolder{changed: now, pollers: map[dfs.SessionID]poller{}}

@@ -7,7 +7,11 @@ older_cluster() { "$1/source/scripts/cluster" "$2" --dir "$1/c" "${@:3}" >&2; }
 older_up() {
   mkdir -p "$1/mnt" "$1/source"
   git -C "$repository" archive "$older" | tar -x -C "$1/source"
-  older_cluster "$1" up
+  local name
+  for name in ${without//,/ }; do
+    grep -qsF "\"$name\"" "$1/source/internal/heuristic/heuristic.go" || die "--without $name: internal/heuristic of $older has no such name"
+  done
+  GOFLAGS="${GOFLAGS:-}${without:+ -ldflags=-X=dfs/internal/heuristic.off=$without}" older_cluster "$1" up ${without:+--installed}
   older_mount "$1" "$1/mnt"
 }
 older_mount() { older_cluster "$1" mount "$2"; }

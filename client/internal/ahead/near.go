@@ -11,6 +11,7 @@ import (
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -44,7 +45,7 @@ type nearFlight struct {
 // goes through them. It reports whether they may be cached now.
 func (p *Follower) PrefetchNear(ctx context.Context, ino dfs.Ino) bool {
 	w := dfs.Ino(p.near.streams.Advise(struct{}{}, int64(ino), predict.NearSpan, nearFirst, 4, predict.NearMost))
-	if w == 0 || !predict.Near.On() || !p.Leases.Valid() {
+	if w == 0 || !heuristic.Near.On() || !p.Leases.Valid() {
 		return false
 	}
 	p.Leases.Mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -14,7 +15,7 @@ import (
 // Regain requests the leases on a former inode and on those beside it. It reports whether the inode may be cached now.
 func (p *Follower) Regain(ctx context.Context, ino dfs.Ino) bool {
 	l := p.Leases
-	if !predict.Regain.On() || !l.Valid() && !p.Link.Rest.Asleep.Load() {
+	if !heuristic.Regain.On() || !l.Valid() && !p.Link.Rest.Asleep.Load() {
 		return false
 	}
 	taken := l.TakeFormer(ino)

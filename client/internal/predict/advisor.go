@@ -1,6 +1,10 @@
 package predict
 
-import "dfs"
+import (
+	"time"
+
+	"dfs"
+)
 
 // Advisor has what programs have just done with leased inodes. The caller serializes its calls.
 type Advisor struct {
@@ -35,3 +39,6 @@ func (a *Advisor) Forget(ino dfs.Ino) { delete(a.of, ino) }
 
 // ForgetAll is called when all leases end.
 func (a *Advisor) ForgetAll() { a.of, a.kept = nil, nil }
+
+// Patience bounds a request that a client makes on advice, in place of the one that a program needs.
+const Patience = time.Second

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 // Bounds of prefetching.
@@ -44,7 +45,7 @@ func (a *Advisor) LookedUp(parent dfs.Ino, f LeasedFolder, cookie uint64) {
 		copy(a.missedIn[1:], a.missedIn[:])
 		a.missedIn[0] = parent
 	}
-	if !f.Leased || !Lists.On() {
+	if !f.Leased || !heuristic.Lists.On() {
 		return
 	}
 	s := &a.hintsOf(parent).listing

@@ -1,6 +1,10 @@
 package predict
 
-import "slices"
+import (
+	"slices"
+
+	"dfs/internal/heuristic"
+)
 
 // Bounds of read-ahead.
 const (
@@ -30,7 +34,7 @@ func (p aheadPlace) continues(off int64) bool {
 
 // Advise takes over a read, and returns what to fetch ahead. The windows of all places share limit.
 func (ra *ReadAhead) Advise(off int64, n int, limit int64) (from, to int64) {
-	if n == 0 || !Ahead.On() {
+	if n == 0 || !heuristic.Ahead.On() {
 		return 0, 0
 	}
 	end := off + int64(n)

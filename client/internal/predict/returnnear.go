@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 const (
@@ -38,7 +39,7 @@ func (r *recallWalk) repeats(ino dfs.Ino, downgrade bool) bool {
 // NextRecalls notes the recall of a file, and returns the inode numbers that another client is likely to want next.
 func (a *Advisor) NextRecalls(ino dfs.Ino, downgrade bool) (from, to dfs.Ino) {
 	r := &a.walk
-	if !ReturnNear.On() || r.repeats(ino, downgrade) {
+	if !heuristic.ReturnNear.On() || r.repeats(ino, downgrade) {
 		return 0, 0
 	}
 	w := dfs.Ino(r.streams.Advise(downgrade, int64(ino), NearSpan, returnFirst, 4, NearMost))

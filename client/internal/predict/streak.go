@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 )
 
@@ -67,7 +68,7 @@ func (a *Advisor) ChangedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino)
 func (a *Advisor) ChangedThere(m *metapb.Mutation, neighbours func(most int) []dfs.Ino) (files []dfs.Ino, folders bool) {
 	s := &a.streak
 	s.note(m)
-	if a.turnOf(FolderOf(m)).named(0); !Streaks.On() {
+	if a.turnOf(FolderOf(m)).named(0); !heuristic.Streaks.On() {
 		return nil, false
 	}
 	if s.swept >= sweepMin {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs/client/internal/data"
+	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 )
 
@@ -49,7 +50,7 @@ func (s *Striping) Wrote() { s.uses++ }
 // Foreseen returns the stripes that a write belongs to; nil if the program shows no pattern, or stripes have not paid.
 func (s *Striping) Foreseen(w data.Span) *metapb.Stripes {
 	switch {
-	case s.step == 0 && w.From-s.run.From < stripesRun, time.Now().Before(s.pause), !Stripes.On():
+	case s.step == 0 && w.From-s.run.From < stripesRun, time.Now().Before(s.pause), !heuristic.Stripes.On():
 		return nil
 	case s.step == 0:
 		return &metapb.Stripes{From: uint64(w.From)}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 // Bounds of a turn.
@@ -67,7 +68,7 @@ func (a *Advisor) turnOf(ino dfs.Ino) *turn {
 
 // Contested begins a turn: a lease has become exclusive that other clients want too.
 func (a *Advisor) Contested(ino dfs.Ino, polled bool) {
-	if Turns.On() {
+	if heuristic.Turns.On() {
 		a.hintsOf(ino).turn = a.turnOf(ino).next(polled)
 	}
 }
@@ -144,7 +145,7 @@ func (a *Advisor) Hold(ino dfs.Ino, file bool) (done func()) {
 // Passes reports whether the files that were renamed into a folder will go with its lease.
 func (a *Advisor) Passes(folder dfs.Ino) bool {
 	t := a.turnOf(folder)
-	return t != nil && len(t.files) <= turnFiles && PassFiles.On()
+	return t != nil && len(t.files) <= turnFiles && heuristic.PassFiles.On()
 }
 
 // TakePassed returns those files.

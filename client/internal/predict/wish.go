@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 // wishTime is how long after a change in a folder the client asks for a turn as soon as it needs the folder again.
@@ -49,7 +50,7 @@ func (w *wishes) end(folder dfs.Ino) {
 
 // WantsFolder reports whether programs are likely to change names in a folder.
 func (a *Advisor) WantsFolder(folder dfs.Ino) bool {
-	return a.wishes.has(folder) && FolderTurns.On()
+	return a.wishes.has(folder) && heuristic.FolderTurns.On()
 }
 
 // AboutToChange notes a change of names that lacks the lease. A turn pays if more changes follow: in a streak, and when a

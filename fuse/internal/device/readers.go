@@ -11,6 +11,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"dfs/internal/heuristic"
 	"dfs/internal/receipt"
 	"dfs/internal/wait"
 )
@@ -155,7 +156,7 @@ func (s *Readers) took(h *gofuse.InHeader, bytes int) {
 	forgets := h.Opcode == codeForget || h.Opcode == codeBatchForget // the kernel sends any number of them without waiting
 	switch {
 	case forgets || h.Opcode == CodeRelease: // they name no thread
-	case (h.Pid == s.caller && h.Pid != 0 || s.spare == fewProcessors) && bytes <= aloneBytes:
+	case (h.Pid == s.caller && h.Pid != 0 || s.spare == fewProcessors) && bytes <= aloneBytes && heuristic.LoneReader.On():
 		s.run = min(s.run+1, aloneAfter)
 	default:
 		s.caller, s.run = h.Pid, 0

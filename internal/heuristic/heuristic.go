@@ -1,9 +1,7 @@
-package predict
+// Package heuristic names the guesses that make dfs faster, so that a test or a benchmark can switch each off. No result depends on one.
+package heuristic
 
-import (
-	"strings"
-	"time"
-)
+import "strings"
 
 // Heuristic names a guess that can be switched off.
 type Heuristic string
@@ -26,6 +24,14 @@ const (
 	PushPages   Heuristic = "push-pages" // give the kernel a small file at its open
 )
 
+// The heuristics of the mount, the leader and the gateway.
+const (
+	LoneReader    Heuristic = "lone-reader"    // one thread answers a run of the kernel's requests
+	PolledFolders Heuristic = "polled-folders" // no leases on a changing folder that many sessions read
+	Convoys       Heuristic = "convoys"        // small PUTs share their syncs
+	Crowded       Heuristic = "crowded"        // and their records
+)
+
 // off lists heuristics with commas, or is "all". Only the linker sets it, for tests and measurements: see docs/testing.md.
 var off string
 
@@ -33,6 +39,3 @@ var off string
 func (h Heuristic) On() bool {
 	return off == "" || off != "all" && !strings.Contains(","+off+",", ","+string(h)+",")
 }
-
-// Patience bounds a request that a client makes on advice, in place of the one that a program needs.
-const Patience = time.Second
