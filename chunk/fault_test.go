@@ -239,16 +239,17 @@ func TestDamagedFileHindersNoOther(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	write(1, 20, "x")                // header
-	write(2, 8, "\x02\x00\x00\x00")  // version
-	write(3, 0, "something else")    // no fragment file
-	write(4, 8000, "")               // cut off
-	write(5, 520, "what seal mark?") // sealed, but the mark is damaged
+	write(1, 20, "x")                 // header
+	write(1, dfs.FirstRecord+20, "x") // and the only record
+	write(2, 8, "\x02\x00\x00\x00")   // only the header
+	write(3, 0, "something else")     // no fragment file
+	write(4, 8000, "")                // cut off
+	write(5, 520, "what seal mark?")  // sealed, but the mark is damaged
 	if err := m.Rename(file(all[3]), file(all[3])+".txt"); err != nil {
 		t.Fatal(err)
 	}
 	s = open(t, m, chunk.Config{})
-	for i, ok := range []bool{true, false, false, false, false, true} {
+	for i, ok := range []bool{true, false, true, false, false, true} {
 		if ok {
 			readOK(t, s, all[i])
 			continue
@@ -267,7 +268,7 @@ func TestDamagedFileHindersNoOther(t *testing.T) {
 		t.Errorf("sealed again at %d: %v", end, err)
 	}
 	st := s.Stats()
-	if st.Fragments != 5 || st.Damaged != 2 || len(s.Chunks()) != 5 {
+	if st.Fragments != 5 || st.Damaged != 1 || len(s.Chunks()) != 5 {
 		t.Errorf("%d fragments, %d damaged, reported %v", st.Fragments, st.Damaged, s.Chunks())
 	}
 	for i := range all {

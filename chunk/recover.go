@@ -123,6 +123,10 @@ func (s *Store) restore(c *fragment) (kept bool, err error) {
 	lost := m.lost
 	if !lost {
 		h, err := decodeHeader(m.block)
+		if errors.Is(err, record.ErrFormat) {
+			s.logger.Warn("the header of a fragment file is damaged; its records take its place", "file", c.path(), "err", err)
+			h, err = c.mendHeader(file, size, readOnly)
+		}
 		if err != nil {
 			return false, err
 		}
@@ -190,6 +194,20 @@ func (s *Store) restore(c *fragment) (kept bool, err error) {
 	// The mark comes after the sync, because it must not cover records that a failed sync has lost.
 	_, err = file.WriteAt(encodeMark(scanMagic, c.id, end), scanOff)
 	return true, err
+}
+
+// mendHeader takes a damaged header from the records, each of which repeats it. Else one flipped bit would cost the whole copy.
+func (c *fragment) mendHeader(file disk.File, size int64, readOnly bool) (header, error) {
+	_, last, err := scan(file, c, scanRange{dfs.FirstRecord, min(size, dfs.ChunkBytes)})
+	if last == nil {
+		return header{}, cmp.Or(err, fmt.Errorf("neither a header nor a record: %w", record.ErrFormat))
+	}
+	h := header{Chunk: c.id, Fragment: c.fragment, Session: last.Session, Cluster: c.volume.id.Cluster}
+	if readOnly {
+		return h, nil
+	}
+	_, err = file.WriteAt(encodeHeader(h)[:headerBytes], 0) // without a sync: after a crash it is mended again
+	return h, err
 }
 
 // marks is what the header block of a fragment file says.

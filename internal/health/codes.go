@@ -161,8 +161,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "WAITING_FOR_CLIENTS", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
-		Meaning: "A new leader waits for the mounts of the last one. It answers programs when all mounts have reported their changes, or their leases have expired.",
-		Next:    "nothing: this takes a few seconds",
+		Meaning: "Programs wait for a mount. A new leader answers when all mounts of the last one have reported their changes, or their leases have expired. Or a mount is slow to write back a file that another client needs.",
+		Next:    "nothing after a failover, which takes a few seconds; else check the mount that 'dfs status' names",
 	},
 	{
 		Name: "OPEN_TO_ALL", Severity: Note, AlertAfter: time.Hour,

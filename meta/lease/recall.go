@@ -78,6 +78,20 @@ func (t *Table) recallOthersLocked(session dfs.SessionID, ino dfs.Ino, le *lease
 	return some
 }
 
+// LateReturn returns a live session that has kept a recalled lease for the longest, and how long; 0 if none has one.
+func (t *Table) LateReturn() (late dfs.SessionID, waited time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, s := range t.sessions {
+		for _, h := range s.recalls {
+			if h.exclusive && s.state == sessionAttached && time.Since(h.recalled) > waited {
+				late, waited = id, time.Since(h.recalled)
+			}
+		}
+	}
+	return late, waited
+}
+
 // lookEach is the least time between two looks for expired leases of an inode, for each lease.
 const lookEach = 10 * time.Microsecond
 

@@ -71,6 +71,22 @@ func (l *leadership) abandon(id dfs.SessionID, why error) error {
 	return nil
 }
 
+// lateReturn names a mount that others wait for, as one that writes back over a slow link.
+func (d *diagnosis) lateReturn(l *leadership) {
+	const patience = 10 * time.Second
+	id, waited := l.leases.LateReturn()
+	if waited < patience {
+		return
+	}
+	var session meta.Session
+	_ = l.s.node.LocalRead(func(v meta.View) (err error) { // without the names the reason still holds
+		session, _, err = v.Session(id)
+		return err
+	})
+	d.say("WAITING_FOR_CLIENTS", warning, "check the network and the load of that machine; behind a slow link, mount with a smaller dirty=",
+		"the mount %s:%s takes over %v to write back a file that another client waits for", session.Host, session.Mountpoint, patience)
+}
+
 // stuckSessions names a mount whose last fsyncs cannot be read, and the servers that have them. It reports whether there is one.
 func (d *diagnosis) stuckSessions(l *leadership) bool {
 	ids, m := l.leases.Stuck(), d.s.mapNow()

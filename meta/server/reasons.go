@@ -324,6 +324,7 @@ func (d *diagnosis) leader() {
 	if n := l.leases.AwaitedCount(); !d.stuckSessions(l) && n > 0 {
 		d.say("WAITING_FOR_CLIENTS", warning, "nothing: it is over in some seconds", "%d clients of the last leader have not attached to this one: the rest wait", n)
 	}
+	d.lateReturn(l)
 }
 
 // masters looks for masters that are down, full, or missing.

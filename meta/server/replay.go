@@ -156,13 +156,13 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
 	copies := l.sealCopies(ctx, m, c)
-	answered, gapless := 0, 0
+	answered, gapless, restarted, awaited := 0, 0, false, false
 	for i, x := range copies {
 		if x.err != nil {
-			err = x.err
+			err, awaited = x.err, awaited || !meta.IsVerdict(x.err) && l.keeper.Awaits(m.Server(home[i]))
 		}
 		if x.records != nil {
-			commit.Servers[i] = home[i]
+			commit.Servers[i], restarted = home[i], x.recovered
 			if answered++; x.last() <= x.end {
 				gapless++
 			}
@@ -173,6 +173,8 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 		return nil, commit, true, nil
 	}
 	records, doubt := syncedRecords(copies, layout)
+	// A disk that ignores flushes, or an old copy of a folder, ends early and shows no damage. Only a second copy tells.
+	doubt = doubt || answered == 1 && restarted && awaited
 	if err != nil && (doubt || gapless < layout.Data()) { // the silent servers may have a record whole that has rotted here
 		return nil, commit, false, err
 	}

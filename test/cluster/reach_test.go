@@ -70,6 +70,23 @@ func TestMountWithoutChunkServersHoldsNobodyUp(t *testing.T) {
 	})
 }
 
+func TestStatusNamesAMountThatOthersWaitFor(t *testing.T) {
+	onPaths(t, Options{Masters: 1, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		a, b := p.mount(t, c, "anna"), p.mount(t, c, "bert")
+		f, thaw := a.file(dfs.RootIno, "f"), make(chan struct{})
+		a.syncs(f, []byte("one"), 0)
+		for _, s := range c.chunks {
+			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "chunks/*/*", Do: func() { <-thaw }})
+		}
+		a.write(f, []byte("two"), 3)
+		var reader sync.WaitGroup
+		defer reader.Wait()
+		defer close(thaw)
+		reader.Go(func() { _, _ = b.fs.GetAttr(t.Context(), f.Ino()) }) // it only has to wait
+		c.awaitStatus("WAITING_FOR_CLIENTS.*anna")
+	})
+}
+
 // Only its old connections to the followers still carry the report, because a handshake needs large packets.
 func TestStatusNamesAMountThatLosesAllLargePackets(t *testing.T) {
 	onPaths(t, Options{Masters: 3, ChunkServers: 3, Security: metaserver.SecurityOffered}, func(t *testing.T, c *Cluster, p *paths) {

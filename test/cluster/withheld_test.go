@@ -129,17 +129,24 @@ func scratchFile(t *testing.T, masters int) {
 func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 	data, servers := content(1, 20_000), []string{"chunk-1", "chunk-2", "chunk-3"}
 	lateServer := func(c *Cluster) {
-		for i, s := range c.chunks {
-			if c.rot(s.fs, "/", data[19_100:19_200]) == 0 {
-				continue
+		var holders []string
+		for _, s := range c.chunks {
+			if c.rot(s.fs, "/", data[:100])+c.rot(s.fs, "/", append([]byte{data[0] ^ 1}, data[1:100]...)) > 0 { // two flips only search
+				holders = append(holders, s.name)
 			}
-			c.Restart(s.name)
-			c.Restart(servers[(i+1)%3])
-			time.Sleep(time.Minute)
-			c.Restart(servers[(i+2)%3])
-			return
 		}
-		c.t.Fatal("no server has the last record")
+		rotten := slices.IndexFunc(servers, func(name string) bool { return c.rot(c.Disk(name), "/", data[19_100:19_200]) > 0 })
+		if rotten < 0 {
+			c.t.Fatal("no server has the last record")
+		}
+		late := (rotten + 2) % 3
+		if len(holders) == 2 {
+			late = slices.Index(servers, holders[1])
+		}
+		c.Restart(servers[(late+1)%3])
+		c.Restart(servers[(late+2)%3])
+		time.Sleep(time.Minute)
+		c.Restart(servers[late])
 	}
 	lateDisks := func(c *Cluster) {
 		var mounts []func()
@@ -169,7 +176,7 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 	for name, x := range map[string]struct {
 		policy string
 		start  func(*Cluster)
-	}{"rot": {"copies=3", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors}} {
+	}{"rot": {"copies=3", lateServer}, "rot in one of two": {"copies=2", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors}} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
 				a := user{t, "A", c.Client()}
