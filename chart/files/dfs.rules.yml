@@ -216,9 +216,9 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: A new leader waits for the mounts of the last one. It answers programs when all mounts have reported their changes, or their leases have expired.
-          next: 'nothing: this takes a few seconds'
-          summary: A new leader waits for the mounts of the last one
+          description: Programs wait for a mount. A new leader answers when all mounts of the last one have reported their changes, or their leases have expired. Or a mount is slow to write back a file that another client needs.
+          next: nothing after a failover, which takes a few seconds; else check the mount that 'dfs status' names
+          summary: Programs wait for a mount
       - alert: DfsOpenToAll
         expr: (max by (job, code, severity) (dfs_health_reasons{code="OPEN_TO_ALL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="OPEN_TO_ALL"}[1m]))) > 0
         for: 3600s
