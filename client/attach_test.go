@@ -47,10 +47,9 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 			}
 			x.drop(fs)
 			time.Sleep(time.Second)
-			close(kernel.folders)
 			var got []dfs.Ino
-			for ino := range kernel.folders {
-				got = append(got, ino)
+			for len(kernel.folders) > 0 {
+				got = append(got, <-kernel.folders)
 			}
 			slices.Sort(got)
 			if !slices.Equal(got, x.want) {
