@@ -212,6 +212,15 @@ func (s *Store) Verify(id dfs.ChunkID, end uint32, pace func(bytes int) error) e
 	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
+	err := c.verifyFile(end, pace)
+	if isEIO(err) && !errors.Is(err, ErrHung) && s.serveSurplus(c, end, pace) {
+		return nil
+	}
+	return err
+}
+
+func (c *fragment) verifyFile(end uint32, pace func(bytes int) error) error {
+	id := c.id
 	if err := cmp.Or(c.volume.answers(), c.starved); err != nil {
 		return fmt.Errorf("chunk %s: %w", id, err)
 	}

@@ -49,6 +49,41 @@ func (s *Store) DropSurplus(id dfs.ChunkID, pace func(bytes int) error) error {
 	return s.removeSurplus(c)
 }
 
+// serveSurplus puts a surplus file that is whole up to end in place of the damaged one, which becomes the surplus. It reports
+// whether there was one. That file may be the last good copy.
+func (s *Store) serveSurplus(bad *fragment, end uint32, pace func(bytes int) error) bool {
+	s.mu.RLock()
+	extra := slices.Clone(s.surplus[bad.id])
+	s.mu.RUnlock()
+	i := slices.IndexFunc(extra, func(x *fragment) bool {
+		same := x.fragment == bad.fragment || bad.id.Layout().Data() == 1
+		return same && x.info().Sealed && x.path() != bad.path() && x.verifyFile(end, pace) == nil
+	})
+	if i < 0 {
+		return false
+	}
+	bad.writeMu.Lock()
+	defer bad.writeMu.Unlock()
+	good := extra[i]
+	extra[i] = &fragment{id: bad.id, fragment: bad.fragment, volume: bad.volume, damaged: true}
+	s.mu.Lock()
+	current := !s.closed && s.fragments[bad.id] == bad && slices.Contains(s.surplus[bad.id], good)
+	if current {
+		s.fragments[bad.id], s.surplus[bad.id] = good, extra
+	}
+	s.mu.Unlock()
+	if !current {
+		return false
+	}
+	bad.mu.Lock()
+	bad.deleted = true
+	bad.mu.Unlock()
+	s.heads.Drop(bad.id)
+	s.files.forget(bad)
+	s.logger.Warn("fragment damaged; serving its other file", "damaged", bad.path(), "file", good.path())
+	return true
+}
+
 // removeSurplus removes the files of a chunk other than that of c.
 //
 // +checklocks:c.writeMu

@@ -3,6 +3,7 @@ package chunk_test
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -248,6 +249,23 @@ func TestFolderThatIsBackLeavesOneFileOfAChunk(t *testing.T) {
 	}
 	if got := s.Surplus(); len(got) != 1 {
 		t.Errorf("%v are left", got)
+	}
+
+	id := twice[2] // its served file rots
+	info, _ := s.Stat(id)
+	file, err := m.OpenFile(path.Join(info.Dir, "chunks", fmt.Sprintf("%02x/%016x.%d", uint8(id.Seq()), uint64(id), info.Fragment)), os.O_RDWR)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if _, err := file.WriteAt([]byte("rot"), dfs.FirstRecord+10); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(file.Sync(), s.Verify(id, info.End, noPace), s.DropSurplus(id, noPace)); err != nil || files(id) != 1 {
+		t.Errorf("with one good file of two: %v, and %d files are left", err, files(id))
+	}
+	for _, r := range kept[id] {
+		readOK(t, s, r)
 	}
 }
 
