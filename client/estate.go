@@ -39,6 +39,7 @@ type Estate struct {
 	files   map[dfs.Ino]*leftFile
 	settled chan struct{}
 	lost    bool // changes are lost
+	undone  bool // no unsynced bytes may be written: see dropLateWrites
 
 	heir       Heir
 	release    func() // stops keeping its sessions alive
@@ -107,11 +108,13 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 	var changes []*journal.Entry
 	for _, x := range e.entries {
 		switch {
+		case x.Kind() == journal.Loss:
+			fs.files.losses.Inherit(j, x)
 		case x.Kind() != journal.Change:
 			e.add(x)
-		case x.Get(journal.ChangeSession) != uint64(e.session):
-			e.lost = true
-		case e.whole: // else a change might lack the one before
+		case x.Get(journal.ChangeSession) != uint64(e.session), !e.whole: // a change might lack the one before
+			e.loseChange(x)
+		default:
 			changes = append(changes, x)
 		}
 	}
@@ -255,10 +258,12 @@ func (e *Estate) resend(ctx context.Context, batch []*journal.Entry) (err error)
 		return err
 	}
 	if !made {
-		e.lost = true
 		e.fs.life.Journal.Load().Set(journal.Lost, 1)
 	}
 	for _, x := range batch {
+		if !made {
+			e.loseChange(x)
+		}
 		x.Withdraw()
 	}
 	return nil
@@ -363,6 +368,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	valid := int64(j.Get(journal.ValidUntil))
 	// Other clients may have got the leases that have expired, or that a new leader does not know.
 	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.LastTerm.Load())
+	e.undone = e.undone || late && fs.link.WasEvicted(ctx, e.session)
 	open := map[uint64]bool{}
 	for _, f := range files {
 		open[f.id] = true
@@ -468,7 +474,10 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 	}
 	// A database may write through one descriptor, and open another one for fsync.
 	for ino, f := range e.files {
-		e.lost = e.lost || !told[ino] && !gone[ino] && f.flags&(journal.FileLostBytes|journal.FileStores) != 0
+		if !told[ino] && !gone[ino] && f.flags&(journal.FileLostBytes|journal.FileStores) != 0 {
+			e.lost = true
+			e.fs.noteLoss(ino, dfs.EIO, false)
+		}
 	}
 }
 
@@ -480,7 +489,7 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	if len(left.written) == 0 {
 		return nil
 	}
-	if !e.whole || left.flags&journal.FileLostLocks != 0 { // another program may have the locks
+	if !e.whole || e.undone || left.flags&journal.FileLostLocks != 0 { // another program may have the locks
 		return dfs.EIO
 	}
 	ctx, cancel := e.fs.life.Bound(ctx)
@@ -562,7 +571,7 @@ func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *leftFile) error
 		if len(both) == 2*len(s.Data) {
 			s.Base = both[len(s.Data):]
 		}
-		if !e.whole || left.flags&journal.FileLostLocks != 0 || s.Base == nil && (left.lease == nil || !left.lease.unbroken) {
+		if !e.whole || e.undone || left.flags&journal.FileLostLocks != 0 || s.Base == nil && (left.lease == nil || !left.lease.unbroken) {
 			return errOvertaken
 		}
 		if err := in.store(ctx, s); err != nil {
@@ -588,7 +597,7 @@ func (e *Estate) checkPages(ctx context.Context, ino dfs.Ino, left *leftFile) {
 }
 
 // follows reports whether the last change of a file's bytes is the mount's own. The reply to a commit may have been lost: see
-// inode.changedSince.
+// inode.writtenSince.
 func (left *leftFile) follows(attr *dfs.Attr) bool {
 	if left.lease != nil && left.lease.unbroken {
 		return true

@@ -95,9 +95,7 @@ func (f *File) failure(closing bool) error {
 	}
 	f.reported = seq
 	f.in.noteReported(seq)
-	f.in.fs.files.mu.Lock()
-	delete(f.in.fs.files.lostWrites, f.in.ino)
-	f.in.fs.files.mu.Unlock()
+	_ = f.in.fs.files.losses.Take(f.in.ino) // err stands for it
 	return err
 }
 

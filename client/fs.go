@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"dfs/client/internal/life"
 	"dfs/client/internal/local"
 	"dfs/client/internal/locks"
+	"dfs/client/internal/loss"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
@@ -67,16 +69,16 @@ type FS struct {
 type openFiles struct {
 	flushing  wait.Kick    // wakes flushLoop
 	syncedNew atomic.Int64 // Config.Clock at the last fsync of a new file
+	losses    loss.Ledger  // that no fsync has reported
 
-	mu         sync.RWMutex
-	inodes     map[dfs.Ino]*inode
-	dirty      map[*inode]bool      // with dirty bytes
-	lostWrites map[dfs.Ino]error    // that no fsync or close has reported
-	released   map[dfs.Ino]bool     // closed for the last time, and the leader has not heard of it
-	unnamed    map[dfs.Ino]struct{} // without a name, not open, and known to the kernel
-	releasing  map[dfs.Ino]bool     // released, in the heartbeat under way
-	beatDone   chan struct{}        // closed when that heartbeat is over
-	closed     bool                 // the client is
+	mu        sync.RWMutex
+	inodes    map[dfs.Ino]*inode
+	dirty     map[*inode]bool      // with dirty bytes
+	released  map[dfs.Ino]bool     // closed for the last time, and the leader has not heard of it
+	unnamed   map[dfs.Ino]struct{} // without a name, not open, and known to the kernel
+	releasing map[dfs.Ino]bool     // released, in the heartbeat under way
+	beatDone  chan struct{}        // closed when that heartbeat is over
+	closed    bool                 // the client is
 }
 
 // notOpen removes the open ones from some inodes.
@@ -234,17 +236,10 @@ func (fs *FS) Unwritten() bool { return fs.memory.InUse() > 0 || !fs.changes.Emp
 
 // synced flushes the change queue, and reports lost changes and lost writes.
 func (fs *FS) synced(ctx context.Context) error {
-	if err := fs.changes.Sync(ctx); err != nil {
+	if err := fs.changes.FlushInTime(ctx); err != nil {
 		return err
 	}
-	fs.files.mu.Lock()
-	defer fs.files.mu.Unlock()
-	n := len(fs.files.lostWrites)
-	for ino, err := range fs.files.lostWrites {
-		fs.files.lostWrites = map[dfs.Ino]error{}
-		return fmt.Errorf("writes to %d files are lost, one is inode %d: %w", n, ino, err)
-	}
-	return nil
+	return cmp.Or(fs.changes.ReportLost(), fs.files.losses.TakeAll())
 }
 
 // snapshot lists the inodes that are open or have uncommitted bytes.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"dfs"
@@ -21,18 +22,24 @@ func (f *File) Fsync(ctx context.Context, dataOnly bool) error {
 	if err != nil {
 		return err
 	}
-	sync := f.in.fs.changes.Sync
-	if early {
-		sync = f.in.fs.changes.ReportLost
+	fs := f.in.fs
+	if !early {
+		if err := fs.changes.FlushInTime(ctx); err != nil {
+			return err
+		}
 	}
-	if err := sync(ctx); err != nil {
-		return err
-	}
-	return f.failure(false)
+	return cmp.Or(fs.changes.ReportLost(), f.failure(false), fs.files.losses.Take(f.in.ino))
 }
 
-// FsyncDir makes the names of a folder durable.
-func (fs *FS) FsyncDir(ctx context.Context, ino dfs.Ino) error { return fs.changes.Sync(ctx) }
+// FsyncDir makes the names of a folder durable. Folders have no descriptors here, so a loss is reported to each call that
+// waits for it, or else to the next one.
+func (fs *FS) FsyncDir(ctx context.Context, ino dfs.Ino) error {
+	lost, err := fs.changes.Sync(ctx)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(lost, fs.files.losses.Take(ino))
+}
 
 // FlushInode sends all queued changes and the bytes of an inode to the leader, and waits for the
 // reply. Then each client that asks the leader sees what this client sees. It leaves lost writes

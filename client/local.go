@@ -34,7 +34,7 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		if set.Mode != nil && n.Attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.Attr.Flags&dfs.FlagCapability != 0 {
 			return nil // an extended attribute changes too
 		}
-		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() || fs.Rules()&dfs.RuleSnapshots != 0 && set.closes(&n.Attr) {
+		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() || set.closes(&n.Attr) {
 			return nil
 		}
 		if !may() {
@@ -77,10 +77,24 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 }
 
 // closes reports whether the change can keep somebody out of a folder. That also closes the folder in all snapshots, whose
-// readers recall no lease, so the leader must know it at once. tar and cp -a only widen the folders that they make.
+// readers recall no lease, and programs will trust it with their next writes. So the leader must know it at once.
+// tar and cp -a only widen the folders that they make.
 func (set *SetAttr) closes(a *dfs.Attr) bool {
 	groupMatters := (a.Mode>>3^a.Mode)&0o5 != 0 || a.Flags&dfs.FlagAccessACL != 0
 	return a.IsDir() && (set.Mode != nil && a.Mode&^*set.Mode&0o555 != 0 ||
 		set.UID != nil && *set.UID != a.UID && a.UID != 0 ||
 		set.GID != nil && *set.GID != a.GID && groupMatters)
+}
+
+// hasIntents reports whether the leader would replay the next writes to a file if this client died, though not its queued changes.
+func (fs *FS) hasIntents(ino dfs.Ino) bool {
+	fs.files.mu.RLock()
+	in := fs.files.inodes[ino]
+	fs.files.mu.RUnlock()
+	if in == nil {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.syncs >= tracksFrom
 }

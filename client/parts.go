@@ -24,7 +24,7 @@ import (
 // newFS makes the parts of a client. This file has all that they know of each other beyond their imports.
 func newFS(cfg Config) *FS {
 	fs := &FS{cfg: cfg, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
-		flushing: wait.NewKick(), inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{},
+		flushing: wait.NewKick(), inodes: map[dfs.Ino]*inode{}, dirty: map[*inode]bool{},
 		released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}}
 	lf := &fs.life
@@ -36,7 +36,8 @@ func newFS(cfg Config) *FS {
 	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
 	fs.kernel = kernel.New(lf, fs.leases, fs.link.LeaderTime, fs.advice.TurnWithin)
 	fs.changes = queue.New(lf, fs.link, fs.leases, queue.Events{
-		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.ahead.Want,
+		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Lost: fs.loseChange,
+		Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.ahead.Want,
 	})
 	fs.locks = locks.NewTable(lf, fs.link, fs.leases, fs.changes, fs.loseLocksOf)
 	fs.grants = quota.New(lf, fs.link, fs.leases)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,9 @@ func (fs *FS) replace() error {
 	if err != nil {
 		return fmt.Errorf("cannot open a session: %w", err)
 	}
-	// Queued changes are lost. Uncommitted bytes are written again.
+	// Queued changes are lost. Most uncommitted bytes are written again.
+	ended := fs.link.Current.Load()
+	fs.dropLateWrites(ended, fs.link.WasEvicted(fs.ctx, ended.ID))
 	fs.dropAllPages(false)
 	fs.forgetAll(fs.leases.DropAll())
 	if last := fs.link.ID(); uint64(s.ID) <= last || uint64(s.ID)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
@@ -95,7 +98,7 @@ func (fs *FS) checkUncommitted(s *session.Session, term uint64) {
 		case reply == nil:
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client may have changed the file since", "inode", uint64(in.ino), "err", err)
 			in.loseLateWrites(dfs.EIO)
-		case err != nil || in.changedSince(reply.Attr.GetChange(), rpc.TimeFromProto(reply.Attr.GetMtime())):
+		case err != nil || in.writtenSince(rpc.AttrFromProto(reply.Attr)):
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client has changed the file since", "inode", uint64(in.ino))
 			in.loseLateWrites(dfs.EIO)
 		default:
@@ -137,10 +140,11 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 
 const confirmPoll = 20 * time.Millisecond
 
-// changedSince reports whether another client has changed a file since its uncommitted bytes were
-// written. change and mtime are the leader's. If the reply to a commit was lost, mtime is that of a
+// writtenSince reports whether another client has written a file after its uncommitted bytes. A rename or
+// chmod is no conflict. now is from the leader. If the reply to a commit was lost, mtime is that of a
 // submitted piece, or the one that a program has set since.
-func (in *inode) changedSince(change uint64, mtime dfs.Time) bool {
+func (in *inode) writtenSince(now dfs.Attr) bool {
+	change, mtime := cmp.Or(now.Written, now.Change), now.Mtime
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	kept := change == in.data.Base+1 && mtime == in.attr.Mtime

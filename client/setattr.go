@@ -94,7 +94,7 @@ func (in *inode) betweenCommits(ctx context.Context, try func() bool) bool {
 
 // trySet is setHere if no Commit of the file is under way.
 func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
-	if in.loses(set) {
+	if in.loses(set) || set.owner() && in.fs.hasIntents(in.ino) {
 		return dfs.Attr{}, false
 	}
 	in.mu.Lock()
@@ -151,8 +151,8 @@ func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
 
 func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
 	p := set.toProto(ino)
-	at := fs.leases.Now()
-	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return true }); ok {
+	at, mayQueue := fs.leases.Now(), !set.owner() || !fs.hasIntents(ino)
+	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return mayQueue }); ok {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil
 	}
 	reply, _, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)

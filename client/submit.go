@@ -79,9 +79,7 @@ func (in *inode) Failed(pieces []*appender.Piece, err error) {
 		in.reportLoss(err)
 	}
 	if errors.Is(err, appender.ErrGone) { // only programs that have the file open get the error
-		in.fs.files.mu.Lock()
-		delete(in.fs.files.lostWrites, in.ino)
-		in.fs.files.mu.Unlock()
+		_ = in.fs.files.losses.Take(in.ino)
 	}
 	in.mu.Lock()
 	in.data.Forget(pieces)
@@ -130,13 +128,11 @@ func (in *inode) discardAll() (lost bool) {
 
 // reportLoss makes the next fsync or close fail, or the next Sync if that comes first.
 func (in *inode) reportLoss(err error) {
+	in.fs.noteLoss(in.ino, err, false)
 	in.mu.Lock()
 	in.data.Lost(err)
 	in.noteLoss()
 	in.mu.Unlock()
-	in.fs.files.mu.Lock()
-	in.fs.files.lostWrites[in.ino] = err
-	in.fs.files.mu.Unlock()
 }
 
 // errDiscarded is the failure of pieces that the client has taken back itself.

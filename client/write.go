@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -167,7 +168,7 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 	var bounded context.Context
 	for {
 		in.mu.Lock()
-		if err := f.checkLocksLocked(); err != nil { // the client loses its locks before another session has leases
+		if err := cmp.Or(f.checkLocksLocked(), in.refuseWrite()); err != nil { // the client loses its locks before another session has leases
 			in.mu.Unlock()
 			return n, kill, err
 		}

@@ -171,6 +171,14 @@ groups:
           description: 'A chunk server is being drained: its data moves to the other servers.'
           next: wait; 'dfs servers resume NAME' cancels the drain
           summary: 'A chunk server is being drained: its data moves to the other servers'
+      - alert: DfsServerCopied
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_COPIED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_COPIED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Two chunk servers run on copies of the same folders, and the leader uses one. Each may have data that the other lacks.
+          next: stop the copy, and keep its folders until 'dfs check --lost' lists nothing
+          summary: Two chunk servers run on copies of the same folders, and the leader uses one
       - alert: DfsServerSlow
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_SLOW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_SLOW"}[1m]))) > 0
         for: 900s

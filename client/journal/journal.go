@@ -72,6 +72,7 @@ const (
 	Locks                   // all locks of a file
 	Stored                  // bytes from a mapping that wait for a lease
 	Receipt                 // how far a request of the kernel has come
+	Loss                    // an inode whose next fsync must fail
 )
 
 // Fields is how many numbers an entry has for its owner.

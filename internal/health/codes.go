@@ -135,6 +135,11 @@ var Codes = []Code{
 		Next:    "wait; 'dfs servers resume NAME' cancels the drain",
 	},
 	{
+		Name: "SERVER_COPIED", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "Two chunk servers run on copies of the same folders, and the leader uses one. Each may have data that the other lacks.",
+		Next:    "stop the copy, and keep its folders until 'dfs check --lost' lists nothing",
+	},
+	{
 		Name: "SERVER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
 		Meaning: "The disks of a chunk server are much slower than those of other servers. Programs use the other servers where they can, and this one restores later what it missed.",
 		Next:    "check its disks, and what else uses them",

@@ -141,6 +141,7 @@ func mayJoin(servers []dfs.Server, x *dfs.Server) error {
 // Two servers with copies of one disk would otherwise take turns.
 func (l *leadership) movedServer(ctx context.Context, have *dfs.Server, addr string) error {
 	if have.Addr != addr && l.keeper.Ping(ctx, have) == nil {
+		l.copied.Store(&copiedServer{*have, addr, time.Now()})
 		return status.Errorf(codes.AlreadyExists, "chunk server %s runs at %s already: stop one of the two; if the folder is a copy, use an empty one", have.Name, have.Addr)
 	}
 	return l.s.callers.Check(ctx, have.ID, addr)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/internal/evicted"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/adminpb"
@@ -24,6 +25,9 @@ func (a audited) Evict(ctx context.Context, req *adminpb.EvictRequest) (*adminpb
 	if !exists { // an earlier try may have ended it
 		return &adminpb.EvictReply{}, nil
 	}
+	if err := l.noteEvicted(ctx, id); err != nil {
+		return nil, a.failure(err)
+	}
 	// The client answers from its caches until its leases end. Nobody else may change those files before.
 	defer l.leases.Ending(id)()
 	if !wait.For(ctx, l.leases.Longest()) {
@@ -32,4 +36,20 @@ func (a audited) Evict(ctx context.Context, req *adminpb.EvictRequest) (*adminpb
 	err := l.closeSession(ctx, id)
 	a.audit(ctx, err, "session %v of %s:%s: evict", id, session.Host, session.Mountpoint)
 	return &adminpb.EvictReply{}, a.failure(err)
+}
+
+// noteEvicted lets the client find out why its session has ended.
+func (l *leadership) noteEvicted(ctx context.Context, id dfs.SessionID) error {
+	op := &meta.SetConfig{Name: evicted.Setting}
+	if l.s.node.Level() < meta.LevelOf(op) {
+		return nil
+	}
+	l.evicting.Lock()
+	defer l.evicting.Unlock()
+	var settings map[string]string
+	if err := l.s.read(ctx, func(v meta.View) (err error) { settings, err = v.Config(); return err }); err != nil {
+		return err
+	}
+	op.Value = evicted.With(settings[op.Name], id)
+	return l.s.carry(ctx, op)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -60,6 +61,7 @@ type leadership struct {
 	restarts restarts
 	silent   repair.Silent
 	watchers watchers
+	copied   atomic.Pointer[copiedServer]
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
@@ -69,7 +71,8 @@ type leadership struct {
 	scan     bool                 // there may be more of them: look at all orphans
 	work     adminpb.Work         // of all sessions, in this term
 
-	reaper turn.Mutex // held while orphans are freed, over proposals
+	reaper   turn.Mutex // held while orphans are freed, over proposals
+	evicting turn.Mutex // held while evicted.Setting changes
 
 	checks check.Checker
 }

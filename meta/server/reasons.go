@@ -63,6 +63,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 		h.Say(d.say)
 	}
 	d.servers()
+	d.copiedServers()
 	d.disks()
 	d.masterDisks()
 	d.paths()

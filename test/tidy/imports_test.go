@@ -26,6 +26,8 @@ var table = []row{
 	{"internal/setup", ". auth chunk meta rpc proto/adminpb proto/authpb internal/*"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
+	{"internal/era", "."},
+	{"internal/evicted", "."},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
 	{"internal/reach", ". rpc proto/metapb internal/wait"},
 	{"internal/polling", "."},
@@ -53,7 +55,7 @@ var table = []row{
 	{"meta/query", ". object meta meta/leftout meta/retention meta/row meta/trail internal/access placement"},
 	{"meta/purge", ". object meta meta/duty meta/query meta/trail"},
 	{"meta/retention", ""},
-	{"meta", ". meta/row meta/trail meta/leftout meta/retention object internal/format internal/access placement internal/invariant"},
+	{"meta", ". internal/era meta/row meta/trail meta/leftout meta/retention object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/guard", "."},
@@ -82,7 +84,7 @@ var table = []row{
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
 	{"meta/scrub", ". meta meta/group meta/guard meta/refill meta/replica meta/store rpc proto/adminpb proto/metapb internal/disk internal/health internal/turn internal/wait"},
-	{"meta/server", ". internal/nonce object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
+	{"meta/server", ". internal/evicted internal/nonce object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn internal/order"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
@@ -91,7 +93,8 @@ var table = []row{
 	{"client", ". internal/heuristic internal/polling internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/internal/life", "client/journal internal/activity internal/clock internal/wait"},
 	{"client/internal/data", ". client/append client/journal internal/budget proto/metapb rpc internal/order"},
-	{"client/internal/session", ". client/internal/life client/journal internal/activity internal/era internal/mapchange internal/reach internal/receipt internal/skew internal/throttle internal/wait proto/metapb rpc"},
+	{"client/internal/loss", ". client/journal"},
+	{"client/internal/session", ". internal/evicted client/internal/life client/journal internal/activity internal/era internal/mapchange internal/reach internal/receipt internal/skew internal/throttle internal/wait proto/metapb rpc"},
 	{"client/internal/lease", ". client/internal/data client/internal/life client/journal internal/access internal/activity internal/wait proto/metapb rpc internal/order"},
 	{"client/internal/queue", ". client/internal/lease client/internal/life client/internal/session client/journal internal/activity internal/receipt internal/wait proto/metapb rpc"},
 	{"client/internal/locks", ". client/internal/lease client/internal/life client/internal/queue client/internal/session client/journal internal/activity internal/wait proto/metapb rpc"},

@@ -2,8 +2,10 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,6 +54,7 @@ type Queue struct {
 
 	mu       sync.Mutex
 	queue    []*Change
+	taken    []*Change // from queue, since the last reply
 	since    time.Time // of the oldest in queue
 	added    uint64
 	done     uint64    // so many changes are answered or lost
@@ -89,6 +92,7 @@ type Events struct {
 	Pending   func(bool)                       // see client.Config.OnPending; may be nil
 	Orphans   func(inos []uint64)              // have lost their last name
 	Differ    func([]dfs.Ino)                  // are not what programs were shown
+	Lost      func([]dfs.Ino, error)           // have lost a change that a program was told is made
 	Unknown   func([]dfs.Ino)                  // may have changed without a reply
 	Closed    func([]dfs.Ino) []dfs.Ino        // returns those that are not open
 	AlsoWants func(*metapb.Mutation) []dfs.Ino // asks in a change for the leases on further inodes, and returns them
@@ -216,16 +220,35 @@ func (q *Queue) FlushInTime(ctx context.Context) error {
 	return q.Flush(ctx)
 }
 
-// Sync is FlushInTime, and reports lost changes.
-func (q *Queue) Sync(ctx context.Context) error {
+// Sync is FlushInTime. lost is the result of ReportLost, or says that changes were lost during the call.
+func (q *Queue) Sync(ctx context.Context) (lost, err error) {
+	before := q.lossCount()
 	if err := q.FlushInTime(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	return q.ReportLost(ctx)
+	if lost = q.ReportLost(); lost == nil && q.lossCount() != before {
+		lost = errLost
+	}
+	return lost, nil
+}
+
+// Unanswered returns the inodes whose changes of names and attributes go down with an ended session.
+func (q *Queue) Unanswered(ended *session.Session) map[dfs.Ino]bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	inos := map[dfs.Ino]bool{}
+	for _, c := range slices.Concat(q.taken, q.queue) {
+		if c.Session == ended && c.Answered == nil {
+			for _, ino := range c.Inos {
+				inos[ino] = true
+			}
+		}
+	}
+	return inos
 }
 
 // ReportLost returns an error once after changes were lost.
-func (q *Queue) ReportLost(context.Context) error {
+func (q *Queue) ReportLost() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	err := q.lost
@@ -299,7 +322,7 @@ func (q *Queue) take() []*Change {
 				k++
 			}
 			batch := q.queue[:k:k]
-			q.queue = q.queue[k:]
+			q.taken, q.queue = append(q.taken, batch...), q.queue[k:]
 			if len(q.queue) == 0 {
 				q.queue = nil
 			}
@@ -331,6 +354,12 @@ func (q *Queue) Run() {
 			return
 		}
 		reply, err := q.send(batch)
+		if !errors.Is(err, session.ErrExpired) || q.link.Current.Load() != batch[0].Session { // else Unanswered may still ask
+			q.mu.Lock()
+			clear(q.taken)
+			q.taken = q.taken[:0]
+			q.mu.Unlock()
+		}
 		if err != nil {
 			q.fail(batch, err)
 			continue

@@ -18,6 +18,7 @@ func (q *Queue) conclude(batch []*Change, reply *metapb.MutateReply) {
 	for _, m := range wrong {
 		if err := q.disagreed(m); err != nil {
 			lost = err
+			q.on.Lost(m.change.Inos, err)
 		}
 	}
 	q.on.Differ(inos)
@@ -141,7 +142,9 @@ func (q *Queue) fail(batch []*Change, err error) {
 	ls.News.Wake()
 	ls.Mu.Unlock()
 	for _, c := range batch {
-		q.on.Differ(c.Inos)
+		if q.on.Differ(c.Inos); lost != nil && c.Answered == nil {
+			q.on.Lost(c.Inos, lost)
+		}
 	}
 	for _, c := range batch {
 		if c.Answered != nil {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/evicted"
 	"dfs/internal/mapchange"
 	"dfs/proto/metapb"
 )
@@ -77,4 +78,9 @@ func (k *Link) WaitMap(ctx context.Context) (*dfs.ClusterMap, error) {
 		return nil, fmt.Errorf("no cluster map: %w", err)
 	}
 	return k.Cluster.Load(), nil
+}
+
+// WasEvicted reports whether an admin has ended a session, or whether that cannot be ruled out.
+func (k *Link) WasEvicted(ctx context.Context, id dfs.SessionID) bool {
+	return k.refresh(ctx) != nil || evicted.Has(k.Cluster.Load().Settings[evicted.Setting], id)
 }

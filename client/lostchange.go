@@ -1,0 +1,70 @@
+package client
+
+import (
+	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/session"
+	"dfs/client/journal"
+)
+
+// noteLoss makes the next fsync of an inode fail. undone is that of loss.Ledger.Add.
+func (fs *FS) noteLoss(ino dfs.Ino, err error, undone bool) {
+	if !fs.files.losses.Add(fs.life.Journal.Load(), ino, err, undone) {
+		fs.changes.InheritLoss() // any fsync reports it
+	}
+}
+
+// loseChange reports a lost change of names or attributes to those who use its inodes.
+func (fs *FS) loseChange(inos []dfs.Ino, err error) {
+	for _, ino := range inos {
+		fs.noteLoss(ino, err, true)
+		if in := fs.find(ino); in != nil {
+			in.mu.Lock()
+			in.data.Lost(err)
+			in.mu.Unlock()
+			in.release()
+		}
+	}
+}
+
+// dropLateWrites discards the unsynced bytes that must not outlive an ended session: all after an eviction, and otherwise those
+// of files that have lost a change. After "chmod 600 f && echo secret >>f" the bytes may not arrive without the mode.
+func (fs *FS) dropLateWrites(ended *session.Session, evicted bool) {
+	undone := fs.changes.Unanswered(ended)
+	for _, in := range fs.snapshot() {
+		if !evicted && !undone[in.ino] {
+			continue
+		}
+		if fs.kernel.Present() {
+			in.mu.Lock()
+			in.overtakePages()
+			in.mu.Unlock()
+		}
+		if in.loseLateWrites(dfs.EIO) {
+			fs.cfg.Logger.Error("writes are lost with the session", "inode", uint64(in.ino), "evicted", evicted, "lost_change", undone[in.ino])
+		}
+	}
+}
+
+// refuseWrite is loss.Ledger.RefuseWrite for the writes of programs.
+//
+// +checklocks:in.mu
+func (in *inode) refuseWrite() error {
+	if in.data.Replay != nil {
+		return nil
+	}
+	return in.fs.files.losses.RefuseWrite(in.ino)
+}
+
+// loseChange gives up a change of the last process. The journal does not say which file a rename or an unlink concerns, so
+// the bytes of all files go with it.
+func (e *Estate) loseChange(x *journal.Entry) {
+	m, _ := mutationOf(x) // a damaged one names no inode
+	e.lost, e.undone = true, e.undone || m.GetCreate() == nil && m.GetCommit() == nil
+	for _, name := range lease.NamesOf(m) {
+		e.fs.noteLoss(name.Parent, dfs.EIO, true)
+	}
+	if set := m.GetSetAttr(); set != nil {
+		e.fs.noteLoss(dfs.Ino(set.Ino), dfs.EIO, true)
+	}
+}

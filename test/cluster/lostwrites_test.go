@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/proto/adminpb"
+)
+
+func (u user) reportsOnce(what string, call func() error) {
+	u.t.Helper()
+	if err := call(); !errors.Is(err, dfs.EIO) {
+		u.t.Errorf("%s: %v, want EIO", what, err)
+	}
+	u.ok(what+", again", call())
+}
+
+// closedAndUnsynced makes a file, and returns a function that overwrites and closes it without a request.
+func (u user) closedAndUnsynced(dir dfs.Ino, name string) (ino dfs.Ino, overwrite func()) {
+	f := u.file(dir, name)
+	u.put(f, []byte("old"), 0)
+	u.ok("fsync", f.Fsync(u.t.Context(), false))
+	return f.Ino(), func() {
+		u.put(f, []byte("new"), 0)
+		u.ok("close", f.Flush(u.t.Context()))
+		f.Release()
+	}
+}
+
+func TestFsyncThroughANewDescriptorReportsALostWrite(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		dir := a.mkdir(dfs.RootIno, "dir")
+		written, first := a.closedAndUnsynced(dir, "written")
+		renamed, second := a.closedAndUnsynced(dir, "renamed")
+		w.cut(false)
+		first()
+		second()
+		g := b.open(written, oRDWR)
+		b.put(g, []byte("BBB"), 0)
+		b.rename(dir, "renamed", dir, "other", 0)
+		b.ok("sync", b.fs.Sync(t.Context()))
+		w.mend()
+		time.Sleep(10 * time.Second)
+		a.ok("fsync of the renamed file", a.open(renamed, oRDWR).Fsync(t.Context(), false))
+		b.contents(renamed, []byte("new"))
+		a.reportsOnce("fsync", func() error { return a.open(written, oRDWR).Fsync(t.Context(), false) })
+		b.contents(written, []byte("BBB"))
+	})
+}
+
+func TestEachFileAndFolderReportsItsLostChange(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		one, two := a.mkdir(dfs.RootIno, "one"), a.mkdir(dfs.RootIno, "two")
+		a.create(two, "tmp")
+		secret, writeSecret := a.closedAndUnsynced(one, "secret")
+		other, writeOther := a.closedAndUnsynced(one, "other")
+		w.cut(false)
+		a.set(secret, client.SetAttr{Mode: new(uint32(0o600))})
+		writeSecret()
+		writeOther()
+		a.create(one, "empty")
+		a.rename(two, "tmp", two, "current", 0)
+		waiting := make(chan error)
+		time.Sleep(4 * time.Second)
+		for range 2 {
+			go func() { waiting <- a.fs.FsyncDir(t.Context(), two) }()
+		}
+		b.lists(two, "tmp")
+		w.mend()
+		for range 2 {
+			if err := <-waiting; !errors.Is(err, dfs.EIO) {
+				t.Errorf("an fsync that waited for the rename: %v, want EIO", err)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		b.contents(secret, []byte("old"))
+		b.contents(other, []byte("new"))
+		a.reportsOnce("fsync of a folder", func() error { return a.fs.FsyncDir(t.Context(), one) })
+		f := a.open(secret, oRDWR)
+		a.reportsOnce("write", func() error { return errorOf(f.Write(t.Context(), []byte("x"), 0)) })
+		a.reportsOnce("fsync", func() error { return f.Fsync(t.Context(), false) })
+	})
+}
+
+func TestEvictedClientWritesNothingLate(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		ino, overwrite := a.closedAndUnsynced(a.mkdir(dfs.RootIno, "dir"), "f")
+		w.cut(false)
+		overwrite()
+		a.ok("evict", c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+			return errorOf(admin.Evict(ctx, &adminpb.EvictRequest{Session: uint64(a.fs.Stats().Session)}))
+		}))
+		w.mend()
+		time.Sleep(10 * time.Second)
+		a.contents(ino, []byte("old"))
+		a.reportsOnce("fsync", func() error { return a.open(ino, oRDWR).Fsync(t.Context(), false) })
+	})
+}
