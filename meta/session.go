@@ -50,6 +50,16 @@ func (tx *tx) grant(t *row.Tally, inodes, chunks uint64) (Reply, error) {
 	return rep, tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil))
 }
 
+// skipChunks gives out no more chunk numbers below next: see era.Skip.
+func (tx *tx) skipChunks(next uint64) error {
+	c, err := tx.v.CountersRow()
+	if err != nil || next <= c.NextChunk {
+		return err
+	}
+	c.NextChunk = next
+	return tx.t.Set(row.Key0(row.KindCounters), c.Encode(nil))
+}
+
 // NextChunk returns the lowest sequence number of a chunk that no session was given.
 func (v View) NextChunk() (uint64, error) {
 	c, err := v.CountersRow()

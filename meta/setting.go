@@ -2,6 +2,7 @@ package meta
 
 import (
 	"dfs"
+	"dfs/internal/era"
 	"dfs/meta/row"
 )
 
@@ -35,6 +36,11 @@ func (o *SetConfig) apply(tx *tx) (Reply, error) {
 	}
 	if err != nil {
 		return Reply{}, err
+	}
+	if o.Name == era.StartsSetting && tx.memo.level >= TrustLevel {
+		if err := tx.skipChunks(era.ParseStarts(o.Value).Last().NextChunk); err != nil {
+			return Reply{}, err
+		}
 	}
 	return Reply{Epoch: cl.Epoch}, tx.t.Set(row.Key0(row.KindCluster), cl.Encode(nil))
 }

@@ -2,9 +2,12 @@ package era
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+
+	"dfs"
 )
 
 // When all machines of a cluster are rolled back, no daemon can notice it, and numbers are given out a second time. Clients
@@ -71,4 +74,14 @@ func (list Starts) Origin(seq uint64) string {
 		return " forgotten"
 	}
 	return ""
+}
+
+// Skip returns how many chunk numbers a start leaves out, by chance. Masters that were rolled back may not know it yet, and a
+// server that comes late has the chunks of the lost history. Under the same number, a file would read another file's bytes.
+//
+// It is up to two million at first. It shrinks as the numbers grow, so that no count of starts reaches those of the next restore.
+func Skip(next uint64) uint64 {
+	const room = dfs.RestoreJump / 2
+	most := (room - min(room, next%dfs.RestoreJump)) >> 10
+	return most - rand.Uint64N(most/2+1)
 }

@@ -15,6 +15,10 @@ func (h *Hearing) noteStart() error {
 		return err
 	}
 	list := h.starts.Load().With(s)
+	if last := &list[len(list)-1]; h.group.Node().Level() >= meta.TrustLevel {
+		last.NextChunk += era.Skip(s.NextChunk)
+		h.skipped.Store(&meta.Range{From: s.NextChunk, To: last.NextChunk})
+	}
 	if err := h.set(era.StartsSetting, list.String(), time.Unix(0, 0)); err != nil {
 		return err
 	}

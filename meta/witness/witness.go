@@ -51,6 +51,7 @@ type Hearing struct {
 	base     *chunkpb.Mark // no earlier leader of this history has left a newer mark; Open sets it
 	opened   uint64        // the last change before this term
 	starts   atomic.Pointer[era.Starts]
+	skipped  atomic.Pointer[meta.Range] // chunk numbers, by the start in this term
 
 	// Only Open, and then Run, use these.
 	unchecked bool // the state has meta.UncheckedSetting

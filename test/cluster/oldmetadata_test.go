@@ -14,6 +14,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/meta/masterdir"
 	metaserver "dfs/meta/server"
+	"dfs/proto/metapb"
 )
 
 // copyMasters copies the disks of all masters, as a hypervisor does.
@@ -188,8 +189,13 @@ func TestServerThatComesLateShowsThatTheOthersWereRolledBack(t *testing.T) {
 		a, b := c.chunks[0].fs.(*disk.Mem).Kill(), c.chunks[1].fs.(*disk.Mem).Kill()
 		c.briefly(t, func(u user) { u.writeFile("/new", content(1, 5000)) })
 		time.Sleep(8 * time.Second)
+		lost := late.server.Store().Chunks()[0]
 		c.whileOff(all[3:], func() {
 			c.whileOff(all[:3], func() { c.swapMasters(disks); c.chunks[0].fs, c.chunks[1].fs = a, b })
+			c.briefly(t, func(u user) { u.writeFile("/other", content(2, 5000)) })
+			if c.chunks[0].server.Store().Has(lost) {
+				t.Errorf("both histories have a chunk %v", lost)
+			}
 			for i := range 10 {
 				c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, fmt.Sprint(i)) })
 			}
@@ -201,8 +207,8 @@ func TestServerThatComesLateShowsThatTheOthersWereRolledBack(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			c.whileOff(all[:1], func() {})
 		}
-		if n := late.server.Store().Stats().Fragments; n != 1 {
-			t.Errorf("%d fragments are left of the newer history", n)
+		if !late.server.Store().Has(lost) {
+			t.Error("the fragment of the newer history is gone")
 		}
 	})
 }
@@ -346,5 +352,15 @@ func TestAdviceNamesTheMasterWithTheNewestMetadata(t *testing.T) {
 			}
 			return nil
 		})
+	})
+}
+
+func TestStatusNamesACopyOfAChunkServer(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		twin := &metapb.Server{Id: uint64(c.chunks[0].server.Store().Node()), Name: "chunk-1", Addr: "copy:7500"}
+		if _, err := c.masters[0].server.Join(t.Context(), &metapb.JoinRequest{Server: twin}); err == nil {
+			t.Fatal("the copy has joined")
+		}
+		c.awaitStatus("SERVER_COPIED: .*chunk-1.*copy:7500")
 	})
 }
