@@ -29,7 +29,8 @@
 //   - data: bytes that it does not have yet, and extents
 //   - locks, quota, kernel: what must end with a lease
 //   - predict: heuristics, which only advise; ahead: the requests that follow the advice
-//   - snapshot, trash, atime, move: small duties with their own state
+//   - estate: what the last process of a mount has left in the journal
+//   - snapshot, trash, atime, move, loss: small duties with their own state
 //
 // # Locks
 //

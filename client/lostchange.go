@@ -2,9 +2,7 @@ package client
 
 import (
 	"dfs"
-	"dfs/client/internal/lease"
 	"dfs/client/internal/session"
-	"dfs/client/journal"
 )
 
 // noteLoss makes the next fsync of an inode fail. undone is that of loss.Ledger.Add.
@@ -54,17 +52,4 @@ func (in *inode) refuseWrite() error {
 		return nil
 	}
 	return in.fs.files.losses.RefuseWrite(in.ino)
-}
-
-// loseChange gives up a change of the last process. The journal does not say which file a rename or an unlink concerns, so
-// the bytes of all files go with it.
-func (e *Estate) loseChange(x *journal.Entry) {
-	m, _ := mutationOf(x) // a damaged one names no inode
-	e.lost, e.undone = true, e.undone || m.GetCreate() == nil && m.GetCommit() == nil
-	for _, name := range lease.NamesOf(m) {
-		e.fs.noteLoss(name.Parent, dfs.EIO, true)
-	}
-	if set := m.GetSetAttr(); set != nil {
-		e.fs.noteLoss(dfs.Ino(set.Ino), dfs.EIO, true)
-	}
 }

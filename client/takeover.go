@@ -10,13 +10,11 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/estate"
 	"dfs/client/internal/life"
 	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 )
-
-// adoptMany is how many files of a dead process are opened at the same time.
-const adoptMany = 64
 
 // Adopted is a file that a program has open through an earlier process of the mount.
 type Adopted struct {
@@ -43,7 +41,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 			files[i].fence(o.Locked)
 		}
 		if e := fs.estate.Load(); e != nil && o.Flags&flagAccess != flagRead {
-			e.file(o.Ino).writer = o.Handle
+			e.left.File(o.Ino).Writer = o.Handle
 		}
 	}
 	ctx, cancel := fs.life.Bound(ctx)
@@ -73,7 +71,7 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	turns := make(chan struct{}, adoptMany)
+	turns := make(chan struct{}, estate.AtOnce)
 	for in, i := range first {
 		turns <- struct{}{}
 		wg.Go(func() {
