@@ -91,13 +91,17 @@ begin_anew() {
 render() { chart template dfs storage --set 'cluster.disks={/srv/dfs,/srv/second}' --set "$small_reserve" "$@"; }
 synchronize() { render "$@" | kubectl apply --server-side --force-conflicts --filename - >/dev/null; }
 
+# last_words COMPONENT NODE prints on one line what kubectl describe says of the last end of that pod.
+last_words() { field --namespace storage pod "$(pod_of "$@")" '.status.containerStatuses[0].lastState.terminated.message' | paste -s; }
+
 step_gitops() {
   local before leader
   begin_anew
   on node-2 sh -c 'echo tmpfs /srv/second tmpfs size=4g >>/etc/fstab'
   on node-3 sh -c 'mkdir -p /srv/second && mount -t tmpfs -o size=4g tmpfs /srv/second'
   synchronize
-  await 400 says 'DISK_UNREADABLE.*node-2' admin status
+  # The missing disk may hold the identity of a server, so the empty one must not get a new identity.
+  await 400 says 'not mounted a disk.*/srv/second.*no other folder says which server' last_words chunk node-2
   expect 'files in the folder of a disk that was never mounted' "$(ls -A "$work/node-2/srv/second/chunk")" ''
   on node-2 mount /srv/second
   ours delete pod "$(pod_of chunk node-2)" >/dev/null
