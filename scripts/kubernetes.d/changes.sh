@@ -148,12 +148,13 @@ step_released() {
   for name in $(node_names); do on "$name" ctr --namespace k8s.io images import --local "$tools/release/released.tar"; done >/dev/null
   render --show-only templates/priority.yaml | kubectl create --dry-run=client --output json --filename - |
     jq 'select(.kind == "ResourceQuota") | .metadata.name = "released"' | apply # that chart has none
-  chart_folder=$tools/release/source/chart install_own --set image.repository=released,node.resources.limits.memory=512Mi --set-string image.tag=test --wait --timeout 600s
+  chart_folder=$tools/release/source/chart install_own --set image.repository=released --set-string image.tag=test --wait --timeout 600s
   write_files
   { claim steady ReadWriteMany 1Gi && pod a node-1 steady '.restartPolicy = "Never" |
     .containers[0].command = ["sh", "-ec", "exec 3>/steady/log; while :; do date >&3; sync /steady/log; sleep 1; done"]'; } | apply
   running a
-  says '--memory=384MiB' chart upgrade dfs storage --reuse-values --dry-run=server
+  # A limit below the budget worked with that chart. These nodes have no control group for memory, so no pod may get it.
+  says '--memory=384MiB' chart upgrade dfs storage --reuse-values --dry-run=server --set node.resources.limits.memory=512Mi
   chart upgrade dfs storage "$(grep -m 1 -Eo -- '--[a-z-]+-values' "$repository/docs/manual/kubernetes.md")" --set image.repository=dfs --wait --timeout 900s >/dev/null
   whole
   expect 'a new default' "$(field --namespace storage pod dfs-master-0 .spec.priorityClassName)" system-node-critical
