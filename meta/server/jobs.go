@@ -154,6 +154,7 @@ func (s *Server) StartJob(ctx context.Context, req *adminpb.StartJobRequest) (*a
 	if s.cfg.Mover == nil {
 		return nil, status.Error(codes.Unimplemented, "this master does not convert files")
 	}
+	l.duties.FlushBriefly(ctx) // a mount may just have made files in the tree
 	job := meta.Job{Revision: 1, Kind: meta.JobConvert, State: meta.JobRuns, Ino: dfs.Ino(req.Ino), Path: req.Path, Started: s.now()}
 	for range startTries {
 		var list []meta.Job

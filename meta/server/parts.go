@@ -68,3 +68,12 @@ func (l *leadership) changeOne(ctx context.Context, c meta.Command) (meta.Reply,
 	l.suspect(replies[0].Orphaned...)
 	return replies[0], replies[0].Errno.Err()
 }
+
+// duties returns the term in which this master leads.
+func (s *Server) duties() (*duty.Term, error) {
+	l := s.leading.Load()
+	if l == nil {
+		return nil, s.notReady()
+	}
+	return l.duties, nil
+}

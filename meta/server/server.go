@@ -26,6 +26,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/meta"
 	"dfs/meta/certs"
+	"dfs/meta/duty"
 	"dfs/meta/fitness"
 	"dfs/meta/group"
 	"dfs/meta/masterdir"
@@ -280,7 +281,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)
 	metapb.RegisterIntegrityServer(s.grpc, s.scrubber)
-	adminpb.RegisterAdminServer(s.certs.Announcing(s.grpc), audited{s})
+	adminpb.RegisterAdminServer(s.certs.Announcing(duty.Settling{To: s.grpc, Term: s.duties}), audited{s})
 	metapb.RegisterFitnessServer(s.grpc, s.fitness)
 	reach.Register(s.grpc)
 	rpc.RegisterDaemon(s.grpc, s.pool)

@@ -65,7 +65,7 @@ var table = []row{
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait internal/pace"},
 	{"meta/fitness", ". meta meta/group meta/replica rpc proto/metapb internal/disk internal/reach internal/turn internal/wait"},
 	{"meta/lease", ". internal/heuristic meta/query meta meta/group rpc proto/metapb internal/nonce internal/throttle internal/wait"},
-	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
+	{"meta/duty", ". meta meta/row meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta/query meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
 	{"meta/history", ". meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
