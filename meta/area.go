@@ -59,7 +59,7 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if a.Open && o.Done {
-		if err := tx.noteReady(o.Ino); err != nil {
+		if err := errors.Join(tx.noteReady(o.Ino), tx.beginPast(a)); err != nil {
 			return Reply{}, err
 		}
 	}
@@ -264,7 +264,7 @@ func (v View) root() dfs.Ino {
 	return dfs.RootIno
 }
 
-// Visible refuses an inode outside the view's area.
+// Visible refuses an inode outside the view's area, or from before its border.
 func (v View) Visible(in *row.Inode) error {
 	if v.within == 0 || in == nil {
 		return nil
@@ -273,10 +273,10 @@ func (v View) Visible(in *row.Inode) error {
 		return dfs.EACCES
 	}
 	inside, err := v.Inside(v.within.Real(), &in.Attr)
-	if err == nil && !inside {
-		err = dfs.EACCES
+	if err != nil || !inside {
+		return orVerdict(err, dfs.EACCES)
 	}
-	return err
+	return v.refuseEarlier(in)
 }
 
 // Area says whether a folder is an area, and whether all that it contains has its number.

@@ -160,7 +160,7 @@ func (h *history) areaRowsLeft() (n int) {
 		h.own(&PutSchedule{Area: s.Area})
 	}
 	_ = h.table.Scan(row.Key0(row.KindAreaHistory), row.Key0(row.KindAreaHistory+1), func(k, _ []byte) (bool, error) {
-		if table := row.Number(k, 0); table != row.TableBand && table != row.TableReady && table != row.TableHeir {
+		if table := row.Number(k, 0); table != row.TableBand && table != row.TableReady && table != row.TableHeir && table != row.TableBorders {
 			n++
 		}
 		return true, nil

@@ -186,15 +186,17 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 		return k, dfs.EACCES
 	}
 	if k.top, k.Bucket = at, at.Ino; s.Snapshot != "" {
-		err = k.enterSnapshot(s.Snapshot, s.KeyMade)
+		err = k.enterSnapshot(s)
 	}
 	return k, err
 }
 
 // enterSnapshot finds the snapshot with a name, or else the only one that differs just in case and signs. Buckets cannot have all names.
-func (k *Keys) enterSnapshot(name string, keyMade int64) error {
+func (k *Keys) enterSnapshot(scope *Scope) error {
+	name := scope.Snapshot
+	root, rootErr := k.v.Within(0).Path(k.v.root()) // of a limited gateway
 	list, err := k.v.SnapshotsOf(k.top.Area)
-	if err = cmp.Or(err, k.may(k.top, MayExec)); err != nil {
+	if err = cmp.Or(err, rootErr, k.may(k.top, MayExec)); err != nil {
 		return err
 	}
 	i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name })
@@ -211,7 +213,10 @@ func (k *Keys) enterSnapshot(name string, keyMade int64) error {
 	if k.v, k.top, err = k.v.Behind(k.Bucket.In(k.slot)); errors.Is(err, dfs.ESTALE) {
 		return dfs.ENXIO // the folder is younger
 	}
-	if err == nil && list[i].Time.Sec <= keyMade {
+	if err == nil {
+		err = k.v.LayWithin(k.Bucket, root+"/"+scope.Home)
+	}
+	if err == nil && list[i].Time.Sec <= scope.KeyMade {
 		err = k.v.CouldReach(k.Bucket, k.cred)
 	}
 	return err

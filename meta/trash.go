@@ -116,8 +116,9 @@ func (tx *tx) trash(in, dir *row.Inode, name string) (trashed bool, err error) {
 	now := tx.c.Time
 	in.Trashed = dir.Ino
 	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
-	return true, cmp.Or(tx.hold(in),
-		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0)}))
+	borders, err := tx.v.borders()
+	return true, cmp.Or(err, tx.hold(in),
+		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0), Borders: borders}))
 }
 
 // replacedWithin is how many seconds before the birth of a file the one may have gone that it replaces.

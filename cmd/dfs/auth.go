@@ -140,6 +140,9 @@ certificate authority (CA), and so all rights.
 					programs = command.Count(int(uses), "program")
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s, for %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04 MST"), programs)
+				if path != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), "note: it also opens the folder's snapshots and trash since its first token, quota or own history; to share none, use a new folder")
+				}
 			})
 		},
 	}

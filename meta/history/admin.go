@@ -172,8 +172,7 @@ func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Durati
 			return err
 		}
 		out.Trashed, err = k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
-			_, outside := v.Within(area).GetAttr(t.Ino)
-			return outside == nil && old(t.Time)
+			return countsFor(v, t, area) && old(t.Time)
 		}, dryRun)
 		return err
 	})

@@ -73,6 +73,23 @@ func (k *Keeper) spareTenants(v meta.View, plan *restorePlan) (refusal, err erro
 	return nil, nil
 }
 
+// sourceFor returns the folder of a snapshot from which a restore takes what it puts within a path; 0 if there is none.
+// The path is above the target, or at or below it.
+func sourceFor(v meta.View, snapshot uint64, place meta.Target, within string) dfs.Ino {
+	below := len(within) >= len(place.Path())
+	if below {
+		place.Below = strings.TrimPrefix(strings.TrimPrefix(within, place.Top), "/")
+	}
+	old, _ := v.Then(snapshot, place) // it may be missing
+	if !old.IsDir() && !below && place.Below != "" {
+		old, _ = v.Then(snapshot, place.Prefix(len(place.Names())-1))
+	}
+	if !old.IsDir() {
+		return 0
+	}
+	return old.Ino
+}
+
 // addS3Readers adds the keys and buckets that would get files which they never had. They belong to a path, whichever folder
 // has it. One that is older than the snapshot has had the files at that path before.
 func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Target) error {
@@ -85,19 +102,18 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		other[u.Path] = !u.Same
 	}
 	then, target := v.At(snapshot), place.Path()
-	movedFrom := "" // the old path of the folder, if the restore follows it there
-	if top, absent := v.Then(snapshot, place.Prefix(0)); absent == nil && top.Ino == place.Folder {
-		movedFrom, _ = then.Path(top.Ino) // the snapshot of a folder may have no path
-	}
 	within := func(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }
 	// cred is nil for a bucket, whose policy can let anybody in.
 	add := func(kind, name string, root []byte, made int64, cred *dfs.Cred) {
 		at := path.Clean("/" + string(root))
-		if movedFrom != "" && within(place.Top, at) && !within(movedFrom, at) && (cred == nil || then.CouldReach(place.Folder, cred) != nil) {
-			p.addReader("the %s %q, because the files were in %q", kind, name, movedFrom)
+		if !within(at, target) && !within(target, at) {
 			return
 		}
-		if made < s.Time.Sec || !within(at, target) && !within(target, at) {
+		if source := sourceFor(v, snapshot, place, at); source != 0 && then.LayWithin(source, at) != nil {
+			p.addReader("the %s %q, because the files were outside %q then", kind, name, at)
+			return
+		}
+		if made < s.Time.Sec {
 			return
 		}
 		old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: at[1:]}) // either may be missing

@@ -64,12 +64,16 @@ func (k *Keeper) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.
 // EmptyTrash frees all entries of an area.
 func (k *Keeper) EmptyTrash(ctx context.Context, area dfs.Ino) error {
 	return k.group.ReadLong(ctx, func(v meta.View) error {
-		_, err := k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
-			_, outside := v.Within(area).GetAttr(t.Ino)
-			return outside == nil
-		}, false)
+		_, err := k.emptyTrash(ctx, v, func(t *meta.Trashed) bool { return countsFor(v, t, area) }, false)
 		return err
 	})
+}
+
+// countsFor reports whether an entry is history of an area, even if the area's own mounts may not read it.
+func countsFor(v meta.View, t *meta.Trashed, area dfs.Ino) bool {
+	attr, err := v.Within(0).GetAttr(t.Ino)
+	inside, _ := v.Inside(area, &attr) // after an error the entry stays
+	return err == nil && inside
 }
 
 // SetTrash sets the rule of a folder.
@@ -126,7 +130,9 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		list, err := untrashable(v, ino, req, out)
 		ops = nil
 		for _, t := range list {
-			if attr, _ := v.GetAttr(t.Ino); t.Shows(&cred, attr.UID) { // one outside the caller's area counts as root's
+			if attr, err := v.GetAttr(t.Ino); meta.FailureOf(err) != nil {
+				return err
+			} else if err == nil && t.Shows(&cred, attr.UID) { // a limited mount restores only what it may read
 				ops = append(ops, &meta.Untrash{Ino: t.Ino, Folder: t.Folder, Name: t.Name})
 				areas[t.Ino] = attr.Area
 			}

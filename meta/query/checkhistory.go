@@ -13,7 +13,7 @@ import (
 
 // readAreaSnapshots checks that the tables agree, and that no two snapshots of one inode share a slot.
 func (c *checker) readAreaSnapshots(m *meta.Memo) {
-	var want, got [row.TableHeir + 1]int
+	var want, got [row.TableBorders + 1]int
 	c.each(row.KindAreaHistory, 2, func(k, b []byte) error {
 		stored, err := row.DecodeAreaHistory(k, b)
 		if err != nil {

@@ -380,12 +380,15 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 func (p *planner) noteOther(old, now *dfs.Attr, name string) error {
 	was, wasErr := p.then.InodeRow(old.Ino)
 	is, err := p.now.InodeRow(now.Ino)
+	area, areaErr := p.now.AreaRow(now.Ino)
+	same, newer := true, area != nil && area.After >= p.then.SnapshotNumber
 	if was != nil && is != nil {
-		if same := was.Ino == is.Ino || was.Family() == is.Family(); !same || is.Area == is.Ino && was.Area != was.Ino {
-			p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name, same})
-		}
+		same, newer = was.Ino == is.Ino || was.Family() == is.Family(), newer || is.Area == is.Ino && was.Area != was.Ino
 	}
-	return cmp.Or(wasErr, err)
+	if !same || newer {
+		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name, same})
+	}
+	return cmp.Or(wasErr, err, areaErr)
 }
 
 // newReader compares the folders above a target, then and after the restore. Those that are missing come back as they were.
@@ -431,7 +434,7 @@ func gatesTo(v meta.View, ino dfs.Ino) (list []access.Gate, err error) {
 
 // lacks notes what another folder had at a path. The restore fills today's folder.
 func (p *planner) lacks(old, now *dfs.Attr, name string) error {
-	if old.Ino == now.Ino && old.Area == now.Area {
+	if old.Ino == now.Ino && now.Area != now.Ino {
 		return nil
 	}
 	if err := p.noteOther(old, now, name); err != nil || old.Ino == now.Ino {

@@ -25,6 +25,7 @@ const (
 	TableTrimmed             // number -> the key of the index from which on Sweep has to look at its old rows
 	TableRecount             // 0 -> the key of an extent from which on Sweep has to count old rows
 	TableHeir                // first folder of a family, heir -> marker
+	TableBorders             // 0 -> how many existing folders have become areas
 )
 
 // AreaKey returns a key in one of the tables of KindAreaHistory.
@@ -89,6 +90,8 @@ func DecodeAreaHistory(k, b []byte) (any, error) {
 		return DecodeBand(b)
 	case TableSchedule:
 		return DecodeSchedule(dfs.Ino(Number(k, 1)), b)
+	case TableBorders:
+		return DecodeNumber("borders", b)
 	case TableReady:
 		return DecodeNumber("ready", b)
 	case TableTrimmed, TableRecount:

@@ -20,6 +20,9 @@ type Area struct {
 	Open  bool    // the leader has not numbered yet all that it contains
 	Gone  bool    // the folder is gone, or its border. Files without a name may still count for the quotas above it
 	Whole bool    // each inode that has a name and counts for it has a name in its tree. Only level 9 knows that
+
+	Border uint64 // the count of TableBorders when its border was complete; 0: its folder has no earlier past, or that is not known
+	After  uint64 // the last snapshot before that
 }
 
 // Flags of the row of an area.
@@ -41,7 +44,10 @@ func (a *Area) Encode(b []byte) []byte {
 	if a.Whole {
 		flags |= areaWhole
 	}
-	return binary.AppendUvarint(append(b, Version, flags), uint64(a.Above))
+	if b = binary.AppendUvarint(append(b, Version, flags), uint64(a.Above)); a.Border != 0 {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, a.Border), a.After)
+	}
+	return b
 }
 
 // DecodeArea reads a row of KindArea.
@@ -51,7 +57,20 @@ func DecodeArea(b []byte) (*Area, error) {
 	if flags&^(areaOpen|areaGone|areaWhole) != 0 {
 		d.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	return &Area{Open: flags&areaOpen != 0, Gone: flags&areaGone != 0, Whole: flags&areaWhole != 0, Above: dfs.Ino(d.Uvarint())}, d.Done()
+	a := &Area{Open: flags&areaOpen != 0, Gone: flags&areaGone != 0, Whole: flags&areaWhole != 0, Above: dfs.Ino(d.Uvarint())}
+	if len(d.Left) > 0 {
+		a.Border, a.After = d.positive(), d.Uvarint()
+	}
+	return a, d.Done()
+}
+
+// positive reads a number that a row leaves out if it is 0.
+func (d *decoder) positive() uint64 {
+	n := d.Uvarint()
+	if n == 0 {
+		d.Fail(errors.New("a needless 0 at the end"))
+	}
+	return n
 }
 
 // Entrance is a name that leads to an inode in an area.

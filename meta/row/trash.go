@@ -42,18 +42,25 @@ type Trashed struct {
 	UID         uint32   // the user that removed it
 	Time        dfs.Time // of the removal
 	Due         int64    // when the leader may free it, in seconds since 1970
+	Borders     uint64   // the count of TableBorders at the removal
 }
 
 // Encode appends the stored value to b.
 func (t *Trashed) Encode(b []byte) []byte {
 	b = binary.AppendUvarint(AppendString(EncodeNumber(b, uint64(t.Mode)), t.Name), uint64(t.UID))
-	return binary.AppendVarint(AppendTime(b, t.Time), t.Due)
+	if b = binary.AppendVarint(AppendTime(b, t.Time), t.Due); t.Borders != 0 {
+		b = binary.AppendUvarint(b, t.Borders)
+	}
+	return b
 }
 
 // DecodeTrashed reads a row of KindTrash.
 func DecodeTrashed(folder, ino dfs.Ino, b []byte) (Trashed, error) {
 	d := Decode("trash", b)
 	t := Trashed{Folder: folder, Ino: ino, Mode: d.Uvarint32(), Name: d.String(dfs.NameMax), UID: d.Uvarint32(), Time: d.Time(), Due: d.Varint()}
+	if len(d.Left) > 0 {
+		t.Borders = d.positive()
+	}
 	return t, d.Done()
 }
 

@@ -83,3 +83,43 @@ func TestNewKeyOrTokenOpensNoPast(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenReadsOnlyThePastWithinItsBorder(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "dfs auth require; mkdir -p all/ten/d all/ten/plain all/moved all/ten/ended")
+	outer := h.mount(t, h.token(t, "--path", "/all")).dir
+	h.run(0, `cd all; for d in ten/d moved ten/ended; do dfs quota set $d 1G; done; echo secret | tee ten/d/f ten/plain/f ten/ended/f moved/f
+		dfs snapshot create old; dfs snapshot create own --path ten/d; mv moved ten; rm ten/*/f`)
+	tenant := h.mount(t, h.token(t, "--path", "/all/ten")).dir
+	h.run(0, "dfs quota remove all/ten/ended; echo mine >all/ten/d/g; dfs snapshot create new; rm all/ten/d/g",
+		"cd "+tenant+`; cat d/.dfs-snapshots/new/g d/.dfs-trash/g
+		for d in *; do
+			dfs trash restore $d --all --yes || :; dfs clone $d/.dfs-snapshots/old $d/c || :; mv $d/.dfs-trash/f $d || :
+			test -z "$(cat $d/f $d/c/f $d/.dfs-trash/f $d/.dfs-snapshots/old/f $d/.dfs-snapshots/own/f)"
+		done; cat d/g`,
+		"cd "+outer+"/ten/d; cat .dfs-trash/f .dfs-snapshots/old/f .dfs-snapshots/own/f",
+		failsWith("dfs snapshot restore all/ten/d --at own --yes", "mounts that are limited"),
+		"dfs free-space --path all/ten --yes; dfs trash list all/ten/d >said; ! grep -w f said")
+	h.do(t, "check")
+}
+
+func TestKeyReadsOnlyThePastWithinItsPath(t *testing.T) {
+	h := newHistory(t)
+	gateway, _ := h.localS3(t)
+	const id = "PARTNER0000000000000"
+	h.run(0, "mkdir -p p/pub/b; echo "+s3Secret+" | dfs s3 key import partner "+id+" --user 0 --path p/pub; dfs s3 bucket add shared p/pub/b; sleep 1",
+		`all() { dfs snapshot create $1; dfs snapshot create $1-above --path p; dfs snapshot create $1-own --path $2; }
+		mv p/pub/b p/pub/a; echo open >p/pub/a/f; all in p/pub/a; mv p/pub/a p/pub/b
+		mv p/pub p/away; echo secret >p/away/b/f; all out p/away/b; rm p/away/b/f; mv p/away p/pub`)
+	partner := s3client.New(regexp.MustCompile(`serving S3" url=(\S+)`).FindStringSubmatch(lastLines(gateway.log, 1000))[1], id, s3Secret)
+	for _, kind := range []string{"", "-above", "-own"} {
+		for snapshot, want := range map[string]bool{"in": true, "out": false} {
+			if _, err := partner.Do(io.Discard, http.MethodGet, "shared--"+snapshot+kind+"/f", nil); (err == nil) != want {
+				t.Errorf("%s: %v", snapshot+kind, err)
+			}
+		}
+		for _, target := range []string{"p/pub/b", "p/pub/b/f"} {
+			h.run(0, failsWith("dfs snapshot restore "+target+" --at out"+kind+" --yes", "key .partner"))
+		}
+	}
+}
