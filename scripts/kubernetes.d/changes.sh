@@ -112,6 +112,7 @@ step_gitops() {
   fails 'less than the number of masters' synchronize --set cluster.masters=1
   fails 'name it in cluster.droppedDisks' synchronize --set 'cluster.disks={/srv/dfs,/srv/typo}'
   render --set 'cluster.disks={/srv/dfs},cluster.droppedDisks={/srv/second}' | kubectl apply --server-side --force-conflicts --dry-run=server --filename - >/dev/null
+  fails 'lose their mounts' synchronize --set node.nodeSelector.pool=typo
   fails 'stateDir and driver cannot change' synchronize --set node.stateDir=/var/lib/other
   fails 'set cluster.masterDir=/srv/dfs/master' synchronize --set 'cluster.disks={/srv/new,/srv/dfs,/srv/second}'
   all_ready

@@ -53,6 +53,7 @@ step_values() {
   says '"memory":"1536Mi"' chart template dfs storage --set "$own,cluster.masterMemory=1.5G"
   says '"velero": "true"' chart template dfs storage --set "$own,snapshotClass.create=true,snapshotClass.labels.velero=true"
   says 'annotations: ."team":"7"' chart template dfs storage --set "$own,podAnnotations.team=7"
+  says 'maxSurge: 25%' chart template dfs storage --set "$own,node.maxSurge=25%"
   says '--masters=a,b,c"' chart template dfs storage --set "existing={$token@a,b,c}"
   says '--memory=2GiB' chart template dfs storage --set 'cluster.disks=/srv/dfs,node.memory=2 Gi'
   says 'alert: DfsNoLeader' chart template dfs storage --set "$own,monitoring.enabled=true,monitoring.open=true" --api-versions monitoring.coreos.com/v1
@@ -83,6 +84,7 @@ step_install() {
   fails 'lose their mounts' ours patch daemonset dfs-keeper --dry-run=server --patch '{"spec": {"template": {"spec": {"nodeSelector": {"pool": "typo"}}}}}'
   fails 'lose their majority' ours scale statefulset dfs-master --replicas 0
   for name in master chunk keeper; do expect "the OOM score of the $name" "$(oom_score $name)" -997; done
+  says disk-pressure field --namespace storage pod dfs-master-0 .spec.tolerations
   kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
   says DfsServerDown field --namespace storage configmap dfs-rules .data
   says dfs-cluster.json field --namespace storage configmap dfs-boards .data
