@@ -18,6 +18,7 @@ const (
 	choose       verb = "store data"
 	retire       verb = "retire"
 	leaveOut     verb = "store no data"
+	resurvey     verb = "look at the disks again"
 	evacuate     verb = "move the data away"
 	resume       verb = "use the chunk server again"
 	removeServer verb = "remove the chunk server"
@@ -140,10 +141,13 @@ func (d *decision) tendLabel(n *node) {
 	case n.storage == "" && (n.server != nil || n.known && n.chunk != nil):
 		d.add(choose, n)
 	case n.storage == "" && n.chunk.survey() != nil:
-		if !d.optIn || len(n.chunk.survey().Chunks) > 0 {
+		switch {
+		case !d.optIn || len(n.chunk.survey().Chunks) > 0:
 			d.add(choose, n)
-		} else {
+		case !n.chunk.Created.Before(n.registered):
 			d.add(leaveOut, n)
+		case n.chunk.stays(): // it has outlived a deletion of the node, and may have filled the disks since its survey
+			d.add(resurvey, n)
 		}
 	case n.storage == unused && n.server != nil: // an admin has set it, and the data has to move first
 		d.add(retire, n)

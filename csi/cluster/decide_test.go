@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"dfs"
 	"dfs/csi/kube"
@@ -86,6 +87,7 @@ func TestRulesOfTheOperator(t *testing.T) {
 		"a Node object is made again":              {func(p pool) { p.a.labelled, p.a.storage = false, "" }, "a: run a master, a: store data"},
 		"a new node":                               {func(p pool) { *p.d = node{name: "d", chunk: readyPod()} }, "d: store no data, one of 3 may go"},
 		"a new node of an old install":             {func(p pool) { *p.d, p.optIn = node{name: "d", chunk: readyPod()}, false }, "d: store data, one of 3 may go"},
+		"a node is back with an old survey":        {func(p pool) { *p.d = node{name: "d", chunk: readyPod(), registered: time.Now()} }, "d: look at the disks again, one of 3 may go"},
 		"more masters":                             {func(p pool) { p.wanted = 5 }, "d: run a master"},
 		"fewer replicas":                           {func(p pool) { p.wanted = 1 }, "one of 4 may go"},
 		"an admin wants fewer masters":             {func(p pool) { p.wanted, p.shrinks = 1, true }, "b: remove the master, b: run no master"},

@@ -135,6 +135,8 @@ func (o *operator) do(ctx context.Context, a action) (err error) {
 		err = o.markNode(ctx, n, "labels", storageLabel, retires)
 	case leaveOut:
 		err = o.markNode(ctx, n, "labels", storageLabel, unused)
+	case resurvey:
+		err = o.deletePod(ctx, n.chunk, "")
 	case evacuate:
 		if err = o.markNode(ctx, n, "annotations", evacuatingNote, "true"); err == nil {
 			err = o.setServer(ctx, n, adminpb.SetServerRequest_DRAIN)

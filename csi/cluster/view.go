@@ -38,7 +38,8 @@ type view struct {
 // node is a machine with all that runs there. Its daemons have its name.
 type node struct {
 	name, zone string
-	known      bool // the record lists it
+	known      bool      // the record lists it
+	registered time.Time // when its Node object was made
 
 	deleted, ready, lost, cordoned bool
 	storage                        string // its storageLabel
@@ -65,7 +66,7 @@ func (n *node) drained() bool { return n.cordoned && n.guarded && !n.guard.stays
 func (o *operator) nodeOf(k *kube.Node) *node {
 	ready := readiness(k.Status.Conditions)
 	n := &node{
-		name: k.Name, zone: k.Labels[zoneLabel], ready: ready.Status == "True", cordoned: k.Spec.Unschedulable,
+		name: k.Name, registered: k.Created, zone: k.Labels[zoneLabel], ready: ready.Status == "True", cordoned: k.Spec.Unschedulable,
 		labelled: k.Labels[o.key(masterLabel)] == "true", guarded: k.Annotations[o.key(guardedNote)] != "", evacuating: k.Annotations[o.key(evacuatingNote)] != "",
 	}
 	n.lost = !n.ready && !ready.Since.IsZero() && time.Since(ready.Since) > lostAfter
