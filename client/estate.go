@@ -119,6 +119,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	for ino, f := range e.left.Files {
 		group.Go(func() error {
 			defer e.unpin(f)
+			f.Exposed = valid != 0 && fs.cfg.Clock() > valid && f.Lease == nil
 			if late {
 				e.checkPages(ctx, ino, f)
 			}

@@ -10,6 +10,9 @@ import (
 
 // Link gives an inode another name.
 func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (dfs.Attr, error) {
+	if err := fs.flushReplacing(ctx, ino); err != nil {
+		return dfs.Attr{}, err
+	}
 	at := fs.leases.Now()
 	var attr dfs.Attr
 	if fs.inTurn(ctx, cred, parent, false, func() (ok bool) {
@@ -39,4 +42,24 @@ func (fs *FS) flushIno(ctx context.Context, ino dfs.Ino) error {
 	}
 	defer in.release()
 	return in.flush(ctx)
+}
+
+// flushReplacing is flushIno for a change that may give the file new readers. If the bytes were lost afterwards, those would
+// see what a program has overwritten first, such as a secret.
+func (fs *FS) flushReplacing(ctx context.Context, ino dfs.Ino) error {
+	in := fs.find(ino)
+	if in == nil {
+		return nil
+	}
+	defer in.release()
+	if !in.replacesBytes() {
+		return nil
+	}
+	return in.flushFirst(ctx)
+}
+
+func (in *inode) replacesBytes() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.overwrites()
 }

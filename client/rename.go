@@ -65,8 +65,8 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	in := fs.named(parent, name)
 	if in != nil {
 		defer in.release()
-		if !fs.leases.Free(newParent, newName) && !in.durable() {
-			if err := in.flush(ctx); err != nil {
+		if (!fs.leases.Free(newParent, newName) || in.replacesBytes()) && !in.durable() {
+			if err := in.flushFirst(ctx); err != nil {
 				return false, err
 			}
 		}
@@ -83,7 +83,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	}
 	if !ok {
 		if in != nil {
-			err = in.flush(ctx)
+			err = in.flushFirst(ctx)
 		}
 		return false, err
 	}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,7 +97,7 @@ func (fs *FS) checkUncommitted(s *session.Session, term uint64) {
 		case reply == nil:
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client may have changed the file since", "inode", uint64(in.ino), "err", err)
 			in.loseLateWrites(dfs.EIO)
-		case err != nil || in.writtenSince(rpc.AttrFromProto(reply.Attr)):
+		case err != nil || in.changedSince(reply.Attr.GetChange(), rpc.TimeFromProto(reply.Attr.GetMtime())):
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client has changed the file since", "inode", uint64(in.ino))
 			in.loseLateWrites(dfs.EIO)
 		default:
@@ -140,11 +139,11 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 
 const confirmPoll = 20 * time.Millisecond
 
-// writtenSince reports whether another client has written a file after its uncommitted bytes. A rename or
-// chmod is no conflict. now is from the leader. If the reply to a commit was lost, mtime is that of a
+// changedSince reports whether another client has changed a file since its uncommitted bytes were
+// written. Any change counts: root may have checked the old bytes, and made the file set-uid.
+// change and mtime are the leader's. If the reply to a commit was lost, mtime is that of a
 // submitted piece, or the one that a program has set since.
-func (in *inode) writtenSince(now dfs.Attr) bool {
-	change, mtime := cmp.Or(now.Written, now.Change), now.Mtime
+func (in *inode) changedSince(change uint64, mtime dfs.Time) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	kept := change == in.data.Base+1 && mtime == in.attr.Mtime

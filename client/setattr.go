@@ -50,7 +50,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 		return attr, nil
 	}
 	if set.times() || in.loses(&set) {
-		if err := in.flush(ctx); err != nil {
+		if err := in.flushFirst(ctx); err != nil {
 			return dfs.Attr{}, err
 		}
 	}
@@ -111,11 +111,11 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 }
 
 // loses reports whether the change concerns set-id bits that uncommitted bytes take away, or the
-// quotas that they count for: those bytes go first.
+// quotas that they count for: those bytes go first. So do bytes that replace others, which new readers must never see.
 func (in *inode) loses(set *SetAttr) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if set.owner() && (in.data.KillSuid || in.attr.Mode&0o6000 != 0) {
+	if set.owner() && (in.data.KillSuid || in.attr.Mode&0o6000 != 0 || in.overwrites()) {
 		return true
 	}
 	if _, moves := newAccount(in.fs, set, &in.attr); !moves {

@@ -99,40 +99,38 @@ func (in *inode) discardDirty() {
 // loseWrites discards all uncommitted bytes after an error. The next fsync or close reports it.
 func (in *inode) loseWrites(err error) {
 	in.mu.Lock()
-	in.noteLoss() // before the bytes leave the journal
+	in.reportLossLocked(err) // before the bytes leave the journal
+	in.data.Discard()
+	in.file.Doom(errDiscarded)
 	in.mu.Unlock()
-	in.discardAll()
-	in.reportLoss(err)
+	in.fs.kernel.Disown(in.ino)
 }
 
 // loseLateWrites is loseWrites for a session that has ended. Synced bytes are not lost: the leader
 // replays them from the chunk servers. It reports whether other bytes are.
 func (in *inode) loseLateWrites(err error) (lost bool) {
-	if lost = in.discardAll(); lost {
-		in.reportLoss(err)
+	in.mu.Lock() // an fsync that waits for the bytes must find the error when it wakes
+	if lost = in.file.Doom(errDiscarded) || in.data.IsDirty(); lost {
+		in.reportLossLocked(err)
 	}
-	return lost
-}
-
-// discardAll discards all uncommitted bytes, and reports whether some were not synced.
-func (in *inode) discardAll() (lost bool) {
-	in.mu.Lock()
-	lost = in.data.Discard()
+	in.data.Discard()
 	in.mu.Unlock()
-	if in.file.Doom(errDiscarded) {
-		lost = true
-	}
 	in.fs.kernel.Disown(in.ino)
 	return lost
 }
 
 // reportLoss makes the next fsync or close fail, or the next Sync if that comes first.
 func (in *inode) reportLoss(err error) {
-	in.fs.noteLoss(in.ino, err, false)
 	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.reportLossLocked(err)
+}
+
+// +checklocks:in.mu
+func (in *inode) reportLossLocked(err error) {
+	in.fs.noteLoss(in.ino, err, false)
 	in.data.Lost(err)
 	in.noteLoss()
-	in.mu.Unlock()
 }
 
 // errDiscarded is the failure of pieces that the client has taken back itself.

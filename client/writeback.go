@@ -59,6 +59,20 @@ func (in *inode) flush(ctx context.Context) error {
 	return in.await(ctx, seq)
 }
 
+// flushFirst is flush before a change that builds on the bytes, such as a rename over the old version. It fails if they get lost.
+func (in *inode) flushFirst(ctx context.Context) error {
+	in.mu.Lock()
+	before := in.data.ErrSeq
+	in.mu.Unlock()
+	err := in.flush(ctx)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if err == nil && in.data.ErrSeq != before {
+		return in.data.Err
+	}
+	return err
+}
+
 // submit is submitLocked for a caller that needs all bytes: it waits for a truncation under way,
 // which may fail.
 func (in *inode) submit(ctx context.Context) (seq uint64, err error) {

@@ -98,6 +98,11 @@ func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 	if name == dfs.XattrAccessACL && flags&^dfs.XattrKillSetgid == 0 && setPlainACL(ctx, fs, cred, ino, value) {
 		return nil
 	}
+	if name == dfs.XattrAccessACL {
+		if err := fs.flushReplacing(ctx, ino); err != nil {
+			return err
+		}
+	}
 	if name == dfs.XattrCapability || name == object.DigestXattr {
 		// A commit ends both, so the bytes that were written before go first.
 		if err := fs.flushIno(ctx, ino); err != nil {

@@ -31,7 +31,7 @@ func (s *Server) Yield(ctx context.Context) error {
 		fs.readers.Stop(replaceTimeout)
 		defer func() { _ = unix.SetNonblock(fs.readers.FD, false) }() // as each version expects the connection
 	}
-	err := fs.client.Sync(paused)
+	err := fs.client.WriteBack(paused) // losses stay in the journal, for the programs that they concern
 	fs.markAllClean()
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()

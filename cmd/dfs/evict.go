@@ -32,7 +32,7 @@ until the client's leases have ended. A client that still works opens a new sess
 			}
 			sessions := sessionsNamed(st.Sessions, strings.TrimSpace(args[0]))
 			if len(sessions) == 0 {
-				return fmt.Errorf("no client is named %s: see 'dfs clients list'", args[0])
+				return fmt.Errorf("no client is named %s: see 'dfs clients list'. A mount whose session has expired may still return with its unsynced data: 'dfs auth revoke' keeps it out", args[0])
 			}
 			for _, s := range sessions {
 				fmt.Fprintf(cmd.ErrOrStderr(), "plan: end session %s of %s, with %s\n", s.ID, cli.Printable(s.Host+":"+s.Mountpoint), command.Count(int(s.Open), "open file"))

@@ -47,8 +47,8 @@ func TestFsyncThroughANewDescriptorReportsALostWrite(t *testing.T) {
 		b.ok("sync", b.fs.Sync(t.Context()))
 		w.mend()
 		time.Sleep(10 * time.Second)
-		a.ok("fsync of the renamed file", a.open(renamed, oRDWR).Fsync(t.Context(), false))
-		b.contents(renamed, []byte("new"))
+		a.reportsOnce("fsync of the renamed file", func() error { return a.open(renamed, oRDWR).Fsync(t.Context(), false) })
+		b.contents(renamed, []byte("old"))
 		a.reportsOnce("fsync", func() error { return a.open(written, oRDWR).Fsync(t.Context(), false) })
 		b.contents(written, []byte("BBB"))
 	})
@@ -103,5 +103,26 @@ func TestEvictedClientWritesNothingLate(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		a.contents(ino, []byte("old"))
 		a.reportsOnce("fsync", func() error { return a.open(ino, oRDWR).Fsync(t.Context(), false) })
+	})
+}
+
+func TestNoChangeShowsBytesThatWereOverwrittenBefore(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		dir := a.mkdir(dfs.RootIno, "dir")
+		ino, overwrite := a.closedAndUnsynced(dir, "f")
+		w.cut(false)
+		overwrite()
+		for name, change := range map[string]func(context.Context) error{
+			"chmod": func(ctx context.Context) error {
+				return errorOf(a.fs.SetAttr(ctx, root, ino, client.SetAttr{Mode: new(uint32(0o666))}))
+			},
+			"rename": func(ctx context.Context) error { return a.fs.Rename(ctx, root, dir, "f", dir, "g", 0) },
+			"link":   func(ctx context.Context) error { return errorOf(a.fs.Link(ctx, root, ino, dir, "h")) },
+		} {
+			if _, err := a.briefly(change); err == nil {
+				t.Errorf("%s has overtaken the write", name)
+			}
+		}
 	})
 }

@@ -187,16 +187,14 @@ func (u *Uncommitted) DiscardDirty() {
 }
 
 // Discard discards all bytes. The appender still has the submitted ones, but reads no longer
-// see them. It reports whether some were not submitted.
-func (u *Uncommitted) Discard() (dirty bool) {
-	dirty = u.IsDirty()
+// see them.
+func (u *Uncommitted) Discard() {
 	u.Dirty.cut(0)
 	for _, p := range u.Submitted {
 		p.Buffer.Entry.Withdraw()
 	}
 	u.Discards++
 	u.End, u.discarded = 0, len(u.Submitted)
-	return dirty
 }
 
 // Lost notes a lost write: the next fsync or close reports err.

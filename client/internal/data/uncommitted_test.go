@@ -45,7 +45,7 @@ func TestUncommittedBytesAreShownUntilTheyAreCommittedOrDiscarded(t *testing.T) 
 	u.Forget(first)
 	look("the first piece committed", ".X..")
 	u.Write([]byte("YZ"), 4, change, now, alloc)
-	if !u.Discard() || u.Shown() {
+	if u.Discard(); u.IsDirty() || u.Shown() {
 		t.Error("dirty bytes are shown after all were discarded")
 	}
 	look("all discarded", "..")

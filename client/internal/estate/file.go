@@ -20,6 +20,7 @@ type File struct {
 	Writer   uint64           // the handle of a File that is open for writing; 0: none is
 	Lease    *Inherited       // nil: none
 	locks    *journal.Entry   // nil: it has none
+	Exposed  bool             // its lease has expired, so a change of its attributes may be another client's
 	Held     dfs.Locks
 	Heir     *session.Session // that has got the locks from the old one; nil: none has
 }
@@ -42,12 +43,15 @@ func (left *File) Times(now dfs.Time) *data.Times {
 }
 
 // Follows reports whether the last change of a file's bytes is the mount's own. The reply to a commit may have been lost: see
-// inode.writtenSince.
+// inode.changedSince.
 func (left *File) Follows(attr *dfs.Attr) bool {
 	if left.Lease != nil && left.Lease.Unbroken {
 		return true
 	}
 	written, mtime := cmp.Or(attr.Written, attr.Change), journal.Nanos(attr.Mtime)
+	if left.Exposed {
+		written = attr.Change
+	}
 	submitted := slices.ContainsFunc(left.Written, (*journal.Entry).Placed)
 	return slices.ContainsFunc(left.versions, func(v *journal.Entry) bool {
 		base := v.Get(journal.FileBase)
