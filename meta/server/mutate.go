@@ -108,7 +108,10 @@ func (m *mutation) end() {
 func (m *mutation) begin(ctx context.Context) (expired bool, err error) {
 	l := m.l
 	if !m.req.Leased {
-		return false, l.leases.Ready(ctx)
+		// A late commit of an ended session must recall nothing. The client's next session may have the lease, and would
+		// keep it until this commit is answered.
+		err := l.leases.Ready(ctx)
+		return l.leases.IsGone(m.session) && l.s.reportsEnd(m.req, m.session), err
 	}
 	done, ok := l.leases.Admit(m.session)
 	if !ok {

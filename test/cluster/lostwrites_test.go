@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 func (u user) reportsOnce(what string, call func() error) {
@@ -123,6 +124,21 @@ func TestNoChangeShowsBytesThatWereOverwrittenBefore(t *testing.T) {
 			if _, err := a.briefly(change); err == nil {
 				t.Errorf("%s has overtaken the write", name)
 			}
+		}
+	})
+}
+
+func TestLateCommitOfAnEndedSessionRecallsNoLease(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		var ended dfs.SessionID
+		c.briefly(t, func(u user) { ended = u.fs.Stats().Session })
+		a := user{t, "A", c.Client()}
+		ino, _ := a.closedAndUnsynced(a.mkdir(dfs.RootIno, "dir"), "f")
+		before := a.fs.Stats().Recalls
+		commit := &metapb.Mutation_Commit{Commit: &metapb.Commit{Files: []*metapb.FileCommit{{Ino: uint64(ino)}}}}
+		reply, err := c.masters[0].server.Mutate(t.Context(), &metapb.MutateRequest{Session: uint64(ended), Mutations: []*metapb.Mutation{{Seq: 1, Op: commit}}})
+		if recalls := a.fs.Stats().Recalls - before; err != nil || !reply.Expired || recalls > 0 {
+			t.Errorf("%v, %v, after %d recalls", reply, err, recalls)
 		}
 	})
 }

@@ -377,6 +377,7 @@ func TestStoppedMountShowsNothingOldAndWritesNothingLate(t *testing.T) {
 	must(t, errors.Join(writeAt(f, "synced...."), f.Sync()))
 	must(t, readable(filepath.Join(dir(stopped), "read")))
 	must(t, writeAt(f, "late"))
+	must(t, os.Mkdir(filepath.Join(dir(stopped), "lost"), 0o755))
 
 	processes := []int{stopped.worker(), stopped.cmd.Process.Pid}
 	signal := func(s unix.Signal) {
@@ -411,6 +412,16 @@ func TestStoppedMountShowsNothingOldAndWritesNothingLate(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(dir(stopped), "gone")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a removed file: %v", err)
+	}
+	must(t, unix.Kill(processes[0], unix.SIGHUP)) // the next worker has to report the losses
+	gone(t, processes[0])
+	if _, err := os.Stat(filepath.Join(dir(other), "lost")); err != nil {
+		folder, err := os.Open(dir(stopped))
+		must(t, err)
+		defer folder.Close()
+		if err := folder.Sync(); !errors.Is(err, unix.EIO) {
+			t.Errorf("fsync of a folder that has lost a name: %v, want EIO", err)
+		}
 	}
 	if string(before) == "synced...." { // else the mount had written everything before it was stopped
 		if err := f.Sync(); !errors.Is(err, unix.EIO) {
