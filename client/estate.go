@@ -94,7 +94,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	valid := int64(j.Get(journal.ValidUntil))
 	// Other clients may have got the leases that have expired, or that a new leader does not know.
 	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.LastTerm.Load())
-	e.left.Undone = e.left.Undone || late && fs.link.WasEvicted(ctx, e.left.Session)
+	evicted := late && fs.link.WasEvicted(ctx, e.left.Session, 0)
 	open := map[uint64]bool{}
 	for _, f := range files {
 		open[f.id] = true
@@ -120,6 +120,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 		group.Go(func() error {
 			defer e.unpin(f)
 			f.Exposed = valid != 0 && fs.cfg.Clock() > valid && f.Lease == nil
+			f.Evicted = f.Exposed && evicted
 			if late {
 				e.checkPages(ctx, ino, f)
 			}

@@ -238,6 +238,7 @@ func (fs *FS) sendBeat(ctx context.Context, h *heartbeat) (reply *metapb.Heartbe
 func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l := fs.leases
 	fs.link.BeatAt.Store(h.boot)
+	h.session.Heard.Store(reply.MapEpoch)
 	fs.link.Full.Store(reply.Full)
 	fs.link.RuleBits.Or(reply.Rules)
 	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)

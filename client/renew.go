@@ -36,7 +36,7 @@ func (fs *FS) replace() error {
 	}
 	// Queued changes are lost. Most uncommitted bytes are written again.
 	ended := fs.link.Current.Load()
-	fs.dropLateWrites(ended, fs.link.WasEvicted(fs.ctx, ended.ID))
+	fs.dropLateWrites(ended, fs.link.WasEvicted(fs.ctx, ended.ID, ended.Heard.Load()))
 	fs.dropAllPages(false)
 	fs.forgetAll(fs.leases.DropAll())
 	if last := fs.link.ID(); uint64(s.ID) <= last || uint64(s.ID)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
@@ -97,7 +97,7 @@ func (fs *FS) checkUncommitted(s *session.Session, term uint64) {
 		case reply == nil:
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client may have changed the file since", "inode", uint64(in.ino), "err", err)
 			in.loseLateWrites(dfs.EIO)
-		case err != nil || in.changedSince(reply.Attr.GetChange(), rpc.TimeFromProto(reply.Attr.GetMtime())):
+		case err != nil || in.changedSince(rpc.AttrFromProto(reply.Attr)):
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client has changed the file since", "inode", uint64(in.ino))
 			in.loseLateWrites(dfs.EIO)
 		default:
@@ -141,11 +141,15 @@ const confirmPoll = 20 * time.Millisecond
 
 // changedSince reports whether another client has changed a file since its uncommitted bytes were
 // written. Any change counts: root may have checked the old bytes, and made the file set-uid.
-// change and mtime are the leader's. If the reply to a commit was lost, mtime is that of a
+// now is the leader's. If the reply to a commit was lost, mtime is that of a
 // submitted piece, or the one that a program has set since.
-func (in *inode) changedSince(change uint64, mtime dfs.Time) bool {
+func (in *inode) changedSince(now dfs.Attr) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	change, mtime := now.Change, now.Mtime
+	if change > in.data.Base && (now.Mode != in.attr.Mode || now.UID != in.attr.UID || now.GID != in.attr.GID) {
+		return true
+	}
 	kept := change == in.data.Base+1 && mtime == in.attr.Mtime
 	return change > in.data.Base && !slices.ContainsFunc(in.data.Submitted, func(p *appender.Piece) bool {
 		return p.Mtime == mtime || kept && p.Mtime == dfs.Time{}

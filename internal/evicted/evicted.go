@@ -46,3 +46,13 @@ func With(text string, id dfs.SessionID) string {
 	}
 	return strings.Join(fields, " ")
 }
+
+// ExpiredSetting has the epoch of the cluster map at which all expired sessions were evicted. The masters have forgotten those, so
+// each client compares it with the epoch of its last heartbeat.
+const ExpiredSetting = "expired-evicted-at"
+
+// Covers reports whether the settings evict a session. heard is the epoch in its last heartbeat; 0: unknown.
+func Covers(settings map[string]string, id dfs.SessionID, heard uint64) bool {
+	at, _ := strconv.ParseUint(settings[ExpiredSetting], 10, 64) // 0: never
+	return at > heard || Has(settings[Setting], id)
+}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 
 	"dfs"
 	"dfs/internal/evicted"
@@ -11,12 +12,18 @@ import (
 )
 
 // Evict ends the session of a client. The client loses its locks and what it has not synced, and may open another session.
+// Session 0 stands for all that have expired.
 func (a audited) Evict(ctx context.Context, req *adminpb.EvictRequest) (*adminpb.EvictReply, error) {
 	l := a.leading.Load()
 	if l == nil {
 		return nil, a.notReady()
 	}
 	id := dfs.SessionID(req.Session)
+	if id == 0 {
+		err := l.noteEvicted(ctx, id)
+		a.audit(ctx, err, "expired sessions: evict")
+		return &adminpb.EvictReply{}, a.failure(err)
+	}
 	var session meta.Session
 	exists := false
 	if err := a.read(ctx, func(v meta.View) (err error) { session, exists, err = v.Session(id); return err }); err != nil {
@@ -46,10 +53,18 @@ func (l *leadership) noteEvicted(ctx context.Context, id dfs.SessionID) error {
 	}
 	l.evicting.Lock()
 	defer l.evicting.Unlock()
-	var settings map[string]string
-	if err := l.s.read(ctx, func(v meta.View) (err error) { settings, err = v.Config(); return err }); err != nil {
+	err := l.s.read(ctx, func(v meta.View) error {
+		if id == 0 {
+			epoch, err := v.Epoch()
+			op.Name, op.Value = evicted.ExpiredSetting, fmt.Sprint(uint64(epoch)+1)
+			return err
+		}
+		settings, err := v.Config()
+		op.Value = evicted.With(settings[op.Name], id)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	op.Value = evicted.With(settings[op.Name], id)
 	return l.s.carry(ctx, op)
 }

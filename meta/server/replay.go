@@ -159,7 +159,7 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	answered, gapless, restarted, awaited := 0, 0, false, false
 	for i, x := range copies {
 		if x.err != nil {
-			err, awaited = x.err, awaited || !meta.IsVerdict(x.err) && l.keeper.Awaits(m.Server(home[i]))
+			err, awaited = x.err, awaited || l.keeper.Awaits(m.Server(home[i]))
 		}
 		if x.records != nil {
 			commit.Servers[i], restarted = home[i], x.recovered
@@ -174,7 +174,9 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	}
 	records, doubt := syncedRecords(copies, layout)
 	// A disk that ignores flushes, or an old copy of a folder, ends early and shows no damage. Only a second copy tells.
-	doubt = doubt || answered == 1 && restarted && awaited
+	// Its server, or only its disk, may be late. Both get the time after which a server counts as lost.
+	patience := time.Duration(m.Setting("repair-after", int64(l.s.cfg.RepairAfter)))
+	doubt = doubt || answered == 1 && restarted && awaited && l.leases.StuckFor(c.Owner, time.Now()) < patience
 	if err != nil && (doubt || gapless < layout.Data()) { // the silent servers may have a record whole that has rotted here
 		return nil, commit, false, err
 	}

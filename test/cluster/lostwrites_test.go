@@ -26,6 +26,7 @@ func (u user) closedAndUnsynced(dir dfs.Ino, name string) (ino dfs.Ino, overwrit
 	u.put(f, []byte("old"), 0)
 	u.ok("fsync", f.Fsync(u.t.Context(), false))
 	return f.Ino(), func() {
+		time.Sleep(time.Millisecond) // virtual time would give both writes one mtime
 		u.put(f, []byte("new"), 0)
 		u.ok("close", f.Flush(u.t.Context()))
 		f.Release()
@@ -38,18 +39,18 @@ func TestFsyncThroughANewDescriptorReportsALostWrite(t *testing.T) {
 		b := user{t, "B", c.Client()}
 		dir := a.mkdir(dfs.RootIno, "dir")
 		written, first := a.closedAndUnsynced(dir, "written")
-		renamed, second := a.closedAndUnsynced(dir, "renamed")
+		setuid, second := a.closedAndUnsynced(dir, "setuid")
 		w.cut(false)
 		first()
 		second()
 		g := b.open(written, oRDWR)
 		b.put(g, []byte("BBB"), 0)
-		b.rename(dir, "renamed", dir, "other", 0)
+		b.set(setuid, client.SetAttr{Mode: new(uint32(0o4755))})
 		b.ok("sync", b.fs.Sync(t.Context()))
 		w.mend()
 		time.Sleep(10 * time.Second)
-		a.reportsOnce("fsync of the renamed file", func() error { return a.open(renamed, oRDWR).Fsync(t.Context(), false) })
-		b.contents(renamed, []byte("old"))
+		a.reportsOnce("fsync of the setuid file", func() error { return a.open(setuid, oRDWR).Fsync(t.Context(), false) })
+		b.contents(setuid, []byte("old"))
 		a.reportsOnce("fsync", func() error { return a.open(written, oRDWR).Fsync(t.Context(), false) })
 		b.contents(written, []byte("BBB"))
 	})
@@ -94,16 +95,29 @@ func TestEachFileAndFolderReportsItsLostChange(t *testing.T) {
 func TestEvictedClientWritesNothingLate(t *testing.T) {
 	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		a, w := c.cuttable(t, "A")
-		ino, overwrite := a.closedAndUnsynced(a.mkdir(dfs.RootIno, "dir"), "f")
-		w.cut(false)
-		overwrite()
-		a.ok("evict", c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
-			return errorOf(admin.Evict(ctx, &adminpb.EvictRequest{Session: uint64(a.fs.Stats().Session)}))
-		}))
-		w.mend()
-		time.Sleep(10 * time.Second)
-		a.contents(ino, []byte("old"))
-		a.reportsOnce("fsync", func() error { return a.open(ino, oRDWR).Fsync(t.Context(), false) })
+		b := user{t, "B", c.Client()}
+		evict := func(id dfs.SessionID) {
+			a.ok("evict", c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+				return errorOf(admin.Evict(ctx, &adminpb.EvictRequest{Session: uint64(id)}))
+			}))
+		}
+		for _, when := range []string{"live", "expired", "never"} {
+			ino, overwrite := a.closedAndUnsynced(a.mkdir(dfs.RootIno, when), "f")
+			w.cut(false)
+			if overwrite(); when == "live" {
+				evict(a.fs.Stats().Session)
+			}
+			if b.contents(ino, []byte("old")); when == "expired" {
+				evict(0)
+			}
+			w.mend()
+			if time.Sleep(10 * time.Second); when == "never" {
+				b.contents(ino, []byte("new"))
+				continue
+			}
+			b.contents(ino, []byte("old"))
+			a.reportsOnce(when, func() error { return a.open(ino, oRDWR).Fsync(t.Context(), false) })
+		}
 	})
 }
 

@@ -166,6 +166,16 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 			}
 		})
 	}
+	rotAndLateDisk := func(c *Cluster) {
+		rotten := slices.IndexFunc(servers, func(name string) bool { return c.rot(c.Disk(name), "/", data[19_100:19_200]) > 0 })
+		for i, name := range servers {
+			if i != rotten {
+				defer c.Disk(name).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Err: syscall.EIO})()
+			}
+			c.Restart(name)
+		}
+		time.Sleep(time.Minute)
+	}
 	readErrors := func(c *Cluster) {
 		for _, s := range c.chunks {
 			defer c.Disk(s.name).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Err: syscall.EIO})()
@@ -176,7 +186,10 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 	for name, x := range map[string]struct {
 		policy string
 		start  func(*Cluster)
-	}{"rot": {"copies=3", lateServer}, "rot in one of two": {"copies=2", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors}} {
+	}{
+		"rot and a late disk": {"copies=2", rotAndLateDisk}, "rot": {"copies=3", lateServer}, "rot in one of two": {"copies=2", lateServer},
+		"rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors},
+	} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
 				a := user{t, "A", c.Client()}

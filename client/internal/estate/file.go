@@ -21,6 +21,7 @@ type File struct {
 	Lease    *Inherited       // nil: none
 	locks    *journal.Entry   // nil: it has none
 	Exposed  bool             // its lease has expired, so a change of its attributes may be another client's
+	Evicted  bool             // and an admin may have counted on the loss of its bytes
 	Held     dfs.Locks
 	Heir     *session.Session // that has got the locks from the old one; nil: none has
 }
@@ -47,6 +48,9 @@ func (left *File) Times(now dfs.Time) *data.Times {
 func (left *File) Follows(attr *dfs.Attr) bool {
 	if left.Lease != nil && left.Lease.Unbroken {
 		return true
+	}
+	if left.Evicted {
+		return false
 	}
 	written, mtime := cmp.Or(attr.Written, attr.Change), journal.Nanos(attr.Mtime)
 	if left.Exposed {

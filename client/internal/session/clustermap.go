@@ -80,7 +80,7 @@ func (k *Link) WaitMap(ctx context.Context) (*dfs.ClusterMap, error) {
 	return k.Cluster.Load(), nil
 }
 
-// WasEvicted reports whether an admin has ended a session, or whether that cannot be ruled out.
-func (k *Link) WasEvicted(ctx context.Context, id dfs.SessionID) bool {
-	return k.refresh(ctx) != nil || evicted.Has(k.Cluster.Load().Settings[evicted.Setting], id)
+// WasEvicted reports whether an admin has ended a session, or whether that cannot be ruled out. heard is Session.Heard.
+func (k *Link) WasEvicted(ctx context.Context, id dfs.SessionID, heard uint64) bool {
+	return k.refresh(ctx) != nil || evicted.Covers(k.Cluster.Load().Settings, id, heard)
 }

@@ -39,6 +39,7 @@ type Session struct {
 	Finish context.CancelFunc
 	Reader atomic.Bool   // it has promised to change nothing in memory: see announce
 	Writes atomic.Bool   // it, or an earlier session of the client, has asked to end that promise
+	Heard  atomic.Uint64 // the epoch of the cluster map at its last heartbeat
 	Phase  atomic.Uint64 // see metapb.HeartbeatRequest
 
 	Throttle throttle.Throttle

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/cmd/dfs/internal/command"
@@ -175,13 +177,19 @@ back, the command says which and fails.`,
 				return err
 			}
 			needed, loses, err := g.planRestore(cmd, path, target, picked[1], newReaders)
-			if err != nil || !needed || dryRun {
+			if err != nil || dryRun {
 				return err
+			}
+			if !needed {
+				return g.evictExpired(ctx)
 			}
 			if err := command.Confirm(cmd, yes); err != nil {
 				return err
 			}
 			if err := g.keepPresent(cmd, target, picked[1], loses, force); err != nil {
+				return err
+			}
+			if err := g.evictExpired(ctx); err != nil {
 				return err
 			}
 			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number, AllowNewReaders: newReaders})
@@ -194,6 +202,16 @@ back, the command says which and fails.`,
 	newReadersFlag(cmd, &newReaders)
 	command.RootFlag(cmd, &fromRoot)
 	return cmd
+}
+
+// evictExpired keeps mounts that are cut off from writing their old data into the restored files when they return.
+func (g *verbs) evictExpired(ctx context.Context) error {
+	return g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		if _, err := c.Evict(ctx, &adminpb.EvictRequest{}); status.Code(err) != codes.Unimplemented { // the leader is older
+			return err
+		}
+		return nil
+	})
 }
 
 // undoPrefix begins the name of a snapshot that undoes a restore.
