@@ -321,11 +321,6 @@ func (kp *Keeper) repairing(m *dfs.ClusterMap, full map[dfs.NodeID]bool) bool {
 	return epoch != m.Epoch || bytes > 0
 }
 
-// Awaits reports whether a server that does not answer may still come back soon: it is neither removed nor being replaced.
-func (kp *Keeper) Awaits(s *dfs.Server) bool {
-	return s != nil && s.State != dfs.ServerGone && !kp.absent()[s.ID]
-}
-
 // absent lists the servers that have been down so long that they are replaced.
 func (kp *Keeper) absent() map[dfs.NodeID]bool {
 	r := &kp.repairs

@@ -151,7 +151,11 @@ func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
 	late := kp.absent()
 	st := kp.chunks.repairState()
 	known, pinned := st.Epoch == m.Epoch, st.pinned
-	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] }
+	var unreplayed map[dfs.PG]bool
+	if len(late) > 0 && kp.cfg.Unreplayed != nil {
+		unreplayed = kp.cfg.Unreplayed(m)
+	}
+	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] && !unreplayed[pg] }
 }
 
 // asked returns how many fragments a server is asked to restore. Servers of older versions name no number.

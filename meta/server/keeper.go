@@ -19,7 +19,7 @@ func newKeeper(l *leadership) *repair.Keeper {
 	s := l.s
 	cfg := repair.Config{
 		DropWait: s.cfg.DropWait, ReclaimEvery: s.cfg.ReclaimEvery, UnevenAfter: s.cfg.UnevenAfter, RepairAfter: s.cfg.RepairAfter, Now: s.cfg.Now,
-		Silent: &l.silent, Gossip: s.gossipNode, KeepsUnknown: s.keepsUnknown, CopyNeeds: l.copies.Needs,
+		Silent: &l.silent, Gossip: s.gossipNode, KeepsUnknown: s.keepsUnknown, CopyNeeds: l.copies.Needs, Unreplayed: l.unreplayed,
 		SpaceIsShort: func() bool { return l.history.SpaceIsShort() }, Hurries: func() bool { return l.history.Hurries() },
 		Keep: func(ctx context.Context, op meta.Op) error {
 			_, err := l.duties.Keep(ctx, op)

@@ -156,10 +156,10 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
 	copies := l.sealCopies(ctx, m, c)
-	answered, gapless, restarted, awaited := 0, 0, false, false
+	answered, gapless, restarted := 0, 0, false
 	for i, x := range copies {
 		if x.err != nil {
-			err, awaited = x.err, awaited || l.keeper.Awaits(m.Server(home[i]))
+			err = x.err
 		}
 		if x.records != nil {
 			commit.Servers[i], restarted = home[i], x.recovered
@@ -174,9 +174,7 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	}
 	records, doubt := syncedRecords(copies, layout)
 	// A disk that ignores flushes, or an old copy of a folder, ends early and shows no damage. Only a second copy tells.
-	// Its server, or only its disk, may be late. Both get the time after which a server counts as lost.
-	patience := time.Duration(m.Setting("repair-after", int64(l.s.cfg.RepairAfter)))
-	doubt = doubt || answered == 1 && restarted && awaited && l.leases.StuckFor(c.Owner, time.Now()) < patience
+	doubt = doubt || answered == 1 && restarted && l.awaitsCopy(m, c, copies)
 	if err != nil && (doubt || gapless < layout.Data()) { // the silent servers may have a record whole that has rotted here
 		return nil, commit, false, err
 	}
@@ -212,6 +210,39 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 		}
 	}
 	return files, commit, err == nil, nil
+}
+
+// awaitsCopy reports whether a copy that could not be read may come back. Only an admin gives a silent server up. One that answers
+// without the copy gets repair-after to find its disk: no command says that a single disk is lost.
+func (l *leadership) awaitsCopy(m *dfs.ClusterMap, c *meta.Chunk, copies []sealedCopy) bool {
+	patience := time.Duration(m.Setting("repair-after", int64(l.s.cfg.RepairAfter)))
+	for i, x := range copies {
+		if x.err == nil {
+			continue
+		}
+		if s := m.Server(m.Home[c.ID.PG(m.Buckets)][i]); s == nil || s.State == dfs.ServerGone {
+			continue
+		}
+		if !meta.IsVerdict(x.err) || l.leases.StuckFor(c.Owner, time.Now()) < patience {
+			return true
+		}
+	}
+	return false
+}
+
+// unreplayed is repair.Config.Unreplayed.
+func (l *leadership) unreplayed(m *dfs.ClusterMap) map[dfs.PG]bool {
+	groups := map[dfs.PG]bool{}
+	for _, id := range l.leases.Stuck() {
+		_ = l.s.node.LocalRead(func(v meta.View) error { // a master that cannot read its rows changes no map
+			chunks, err := v.Unsealed(id)
+			for _, c := range chunks {
+				groups[c.ID.PG(m.Buckets)] = true
+			}
+			return err
+		})
+	}
+	return groups
 }
 
 // sealedCopy is what a server has of a chunk that the leader has sealed.

@@ -145,7 +145,7 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 		}
 		c.Restart(servers[(late+1)%3])
 		c.Restart(servers[(late+2)%3])
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // longer than repair-after
 		c.Restart(servers[late])
 	}
 	lateDisks := func(c *Cluster) {
@@ -191,7 +191,7 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 		"rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+			inMemory(t, Options{Masters: 1, Disks: 2, RepairAfter: 90 * time.Second}, func(t *testing.T, c *Cluster) {
 				a := user{t, "A", c.Client()}
 				layout, err := dfs.ParseLayout(x.policy)
 				c.ok(errors.Join(err, a.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout)))
