@@ -26,7 +26,30 @@ const stranger = 1<<32 - 1
 
 // NewReader names somebody who would get at a file or folder below the folders now, and whom the folders then kept from
 // it. It is empty if there is nobody. dfs does not know who is in which group, so it takes any user to be in any.
+//
+// Both lists begin at the top. A limited mount, an S3 key or a bind mount lets users begin at any folder, so a closed one
+// further up excuses nothing.
 func NewReader(then, now []Gate, target Gate) string {
+	if who := newFromTop(then, now, target); who != "" {
+		return who
+	}
+	for i := 1; i < len(now); i++ {
+		if above := now[i-1]; above.Mode&0o111 == 0o111 && above.ACL == nil {
+			continue // all who begin here could have begun there
+		}
+		j := slices.IndexFunc(then, func(g Gate) bool { return g.Ino != 0 && g.Ino == now[i].Ino })
+		if j < 0 { // another folder had its place
+			j = min(i, len(then))
+		}
+		if who := newFromTop(then[j:], now[i:], target); who != "" {
+			return who + " (through any mount or S3 key below a closed parent)"
+		}
+	}
+	return ""
+}
+
+// newFromTop is NewReader for those who have to pass all folders.
+func newFromTop(then, now []Gate, target Gate) string {
 	users, groups := named(slices.Concat(then, now, []Gate{target}))
 	passes := func(way []Gate, cred *dfs.Cred) bool {
 		return !slices.ContainsFunc(way, func(g Gate) bool { return !g.admits(cred, Exec) })
@@ -41,6 +64,7 @@ func NewReader(then, now []Gate, target Gate) string {
 		_, own := named(then[i : i+1])
 		sets = append(sets, slices.DeleteFunc(slices.Clone(groups), func(gid uint32) bool { return slices.Contains(own, gid) }))
 	}
+	sets = slices.CompactFunc(sets, slices.Equal)
 	inSeveral := func(uid uint32) bool {
 		return slices.ContainsFunc(sets, func(set []uint32) bool { return gains(uid, set...) })
 	}

@@ -12,6 +12,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/row"
 	"dfs/meta/trail"
+	"dfs/object"
 )
 
 // Plan is what a restore from a snapshot needs, and what it cannot do.
@@ -92,6 +93,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		p.rules, err = v.Rules()
 	}
 	if err == nil {
+		p.noteAside()
 		err = Compare(p.then, v, top, p.add)
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
@@ -129,6 +131,16 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		plan.Reader, err = p.newReader(at, top.Old)
 	}
 	return plan, err
+}
+
+// noteAside notes that the S3 object with the target's name is another file, as "a" is beside "a/b".
+func (p *planner) noteAside() {
+	folder, name := path.Split(p.top)
+	aside := path.Join(folder, object.Escaped(name))
+	old, _ := p.now.Then(p.then.SnapshotNumber, meta.Target{Folder: dfs.RootIno, Top: "/", Below: aside[1:]}) // mostly both are missing
+	if now, _ := p.now.Walk(dfs.RootIno, aside); old.IsFile() || now.IsFile() {
+		p.note("the S3 object of this name is or was the file %s, which is not restored: to get it back, restore that path or %s", aside, path.Clean(folder))
+	}
 }
 
 // onlyCopy finds Plan.Only. A restored file counts as its original.

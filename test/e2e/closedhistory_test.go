@@ -123,3 +123,21 @@ func TestKeyReadsOnlyThePastWithinItsPath(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreSeesNewReadersBelowAClosedParent(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir -p all/t/ann; chmod 700 all all/t/ann; cd all/t; echo secret | tee ann/f ann/g; dfs snapshot create s; rm -r ann; mkdir ann",
+		"cd all/t; "+failsWith("dfs snapshot restore ann/f --at s --yes", "new readers")+failsWith("dfs trash restore ann/g --yes", "new readers"),
+		"cd all/t; chmod 700 ann; dfs snapshot restore ann/f --at s --yes; dfs trash restore ann/g --yes; cat ann/f ann/g")
+}
+
+func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	must(t, client.Put("box/a/b", nil))
+	must(t, client.Put("box/a", []byte("good")))
+	h.run(0, "dfs snapshot create s")
+	must(t, client.Put("box/a", []byte("bad")))
+	h.run(0, "dfs snapshot restore box/a --at s --yes 2>said; grep 'note.*s3-f-a' said; dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a",
+		failsWith("dfs purge -r s3://box/a/ --yes", "final slash")+"dfs purge -r s3://box/a --yes; test ! -e .dfs-snapshots/s/box/a/b")
+}

@@ -215,7 +215,7 @@ func (w *world) restore(User) *move {
 	}
 	fits := w.excess(change...) == 0
 	return &move{fmt.Sprintf("dfs snapshot restore %s --at %s", at, s.name), fits, func() error {
-		out, code := w.Tool(root, "snapshot", "restore", w.mount+at, "--at", s.name, "--yes")
+		out, code := w.Tool(root, "snapshot", "restore", w.mount+at, "--at", s.name, "--yes", "--allow-new-readers")
 		undo := undoSnapshot.FindStringSubmatch(out)
 		// A restore that only brings a removed path back may need no snapshot of the present.
 		if fits != (code == 0) || fits != (undo != nil) && (now != nil || !fits) || !fits && !strings.Contains(out, "quota") {

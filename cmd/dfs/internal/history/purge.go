@@ -36,6 +36,10 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			if err != nil {
 				return err
 			}
+			// The key "q/" is one object, and the path of its folder is also that of the object "q". A purge must not guess.
+			if recursive && strings.HasPrefix(strings.ToLower(args[0]), "s3://") && strings.HasSuffix(args[0], "/") {
+				return cli.Usagef("%q: nothing was purged: leave out the final slash, to purge all below this prefix and the object of that name", args[0])
+			}
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
 				return g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -40,10 +41,15 @@ func (s step) checkReaders(top string) error {
 	return nil
 }
 
+// gatesUp lists the permissions from top to a folder, which may be in the trash.
 func gatesUp(folder, top string) (list []access.Gate, err error) {
 	for ; ; folder = filepath.Dir(folder) {
+		if filepath.Base(folder) == dfs.TrashLongName && folder != top { // it has the permissions of its folder
+			continue
+		}
 		g, err := gateAt(folder)
 		if list = append(list, g); err != nil || folder == top || folder == filepath.Dir(folder) {
+			slices.Reverse(list)
 			return list, err
 		}
 	}
