@@ -9,6 +9,9 @@ import (
 	"path"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta"
@@ -44,6 +47,13 @@ type recovery struct {
 	place    meta.Target
 	heirs    map[dfs.Ino]dfs.Ino // the new areas for old ones
 	reported time.Time
+	at       position
+}
+
+// position is the folder that a recovery works in, and the path at which it has found it.
+type position struct {
+	folder dfs.Ino // 0: none yet
+	path   string
 }
 
 // namePair is a name in a folder of the snapshot and in one of today. Ino 0: that folder lacks it.
@@ -265,6 +275,11 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 
 // folder makes all below a folder of today as it was, and then the folder's own attributes.
 func (r *recovery) folder(dir *namePair) error {
+	above := r.at
+	defer func() { r.at = above }()
+	if r.at = (position{dir.now.Ino, path.Join(above.path, dir.name)}); above.folder == 0 {
+		r.at.path = r.place.Path()
+	}
 	op, widens, err := r.narrowing(dir)
 	if op != nil && access.MayChange(&dir.now, access.Alters) != nil {
 		r.kept++
@@ -350,7 +365,7 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		}
 		if p.now.IsDir() && !p.old.IsDir() {
 			spared := r.spared
-			if err := r.folder(&namePair{now: p.now}); err != nil {
+			if err := r.folder(&namePair{name: p.name, now: p.now}); err != nil {
 				return err
 			}
 			if r.spared > spared { // the folder has to stay for what it contains
@@ -453,7 +468,28 @@ func (r *recovery) propose(ops []meta.Op) ([]meta.Reply, error) {
 	if len(ops) == 0 {
 		return nil, nil
 	}
+	if err := r.checkPosition(); err != nil {
+		return nil, err
+	}
 	return r.k.cfg.Force(r.ctx, unchecked, ops)
+}
+
+// checkPosition fails if a program has moved the folder away. It comes after the read of each page of names, so the
+// restore removes no name that the folder has got elsewhere.
+func (r *recovery) checkPosition() error {
+	if r.at.folder == 0 {
+		return nil
+	}
+	moved := false
+	err := r.k.node.LocalRead(func(v meta.View) error {
+		now, err := v.Walk(dfs.RootIno, r.at.path)
+		moved = now.Ino != r.at.folder
+		return meta.FailureOf(err)
+	})
+	if err == nil && moved {
+		return status.Errorf(codes.FailedPrecondition, "%.500q was moved or removed during the restore, which has stopped there: run it again", r.at.path)
+	}
+	return r.k.group.Failure(err)
 }
 
 // finish takes over a copy, and adds the extents that did not fit in its command.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -213,5 +214,23 @@ func TestLeaderRefusesARestoreToNewReaders(t *testing.T) {
 		u.set(top, client.SetAttr{Mode: new(uint32(0o755))})
 		u.mentions(fmt.Sprint(c.restore("/top/d", number)), "new readers")
 		u.want("the folder", errorOf(u.fs.Stat(t.Context(), "/top/d")), dfs.ENOENT)
+	})
+}
+
+func TestRestoreFollowsNoFolderOutOfItsPath(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		u, _ := c.away(t, "A")
+		u.deepTree("/top", 40)
+		top, number := u.find(dfs.RootIno, "top"), c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		done := make(chan error, 1)
+		go func() { done <- c.restore("/top", number) }()
+		for len(done) == 0 && errorOf(u.fs.Stat(t.Context(), "/top/d")) != nil {
+			time.Sleep(timesLag)
+		}
+		u.rename(top, "d", dfs.RootIno, "safe", 0)
+		u.ok("sync", u.fs.Sync(t.Context()))
+		u.mentions(fmt.Sprint(<-done), "moved or removed during the restore")
+		u.want("the deep end", errorOf(u.fs.Stat(t.Context(), "/safe"+strings.Repeat("/d", 35))), dfs.ENOENT)
 	})
 }
