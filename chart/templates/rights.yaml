@@ -51,6 +51,7 @@ here:
 {{- define "dfs.rights.master" }}
 everywhere:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]} # to see whether the next pod has room
   - {apiGroups: [""], resources: [events], verbs: [create]}
 here:
   - {apiGroups: [apps], resources: [statefulsets, deployments], resourceNames: [{{ .Release.Name }}-master, {{ .Release.Name }}-operator], verbs: [get]}
@@ -67,6 +68,7 @@ here:
 {{- define "dfs.rights.chunk" }}
 everywhere:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]} # to see whether the next pod has room
   - {apiGroups: [""], resources: [events], verbs: [create]}
 here:
   - {apiGroups: [apps], resources: [daemonsets, deployments], resourceNames: [{{ .Release.Name }}-chunk, {{ .Release.Name }}-operator], verbs: [get]}

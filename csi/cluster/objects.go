@@ -14,6 +14,7 @@ import (
 const (
 	zoneLabel      = "topology.kubernetes.io/zone"
 	componentLabel = "app.kubernetes.io/component"
+	instanceLabel  = "app.kubernetes.io/instance"
 )
 
 // Labels and annotations of nodes, after the name of the driver and a slash.
@@ -63,9 +64,7 @@ type workload struct {
 		Template struct {
 			Spec struct {
 				NodeSelector map[string]string
-				Containers   []struct {
-					Resources struct{ Requests map[string]kube.Quantity }
-				}
+				demand
 			}
 		}
 	}

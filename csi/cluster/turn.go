@@ -49,7 +49,7 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 		case isShutOut(err) || kube.IsNotFound(err): // the chart 0.3.0 gives no right to read it
 			rollout, err = false, nil
 		case err == nil:
-			err = d.successorFits(set, &node)
+			err = d.successorFits(ctx, set, &node)
 			if rollout = rollout || set.rolls() || err != nil; rollout && err == nil { // a rollback does not take SIGTERM back
 				err = d.successorWorks(ctx, set)
 			}
@@ -69,16 +69,9 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 }
 
 // successorFits returns an error if a node that is not retired would get no next pod. A node without a name could not be read.
-func (d *daemon) successorFits(set *workload, node *kube.Node) error {
+func (d *daemon) successorFits(ctx context.Context, set *workload, node *kube.Node) error {
 	if node.Name == "" || node.Labels[d.key(storageLabel)] == unused {
 		return nil
-	}
-	for _, c := range set.Spec.Template.Spec.Containers {
-		for _, name := range []string{"cpu", "memory"} {
-			if want, has := c.Resources.Requests[name], node.Status.Allocatable[name]; has.Value() > 0 && want.Value() > has.Value() {
-				return fmt.Errorf("the next pod requests %s of %s, and the node has only %s", want, name, has)
-			}
-		}
 	}
 	selector := set.Spec.Template.Spec.NodeSelector
 	for _, key := range slices.Sorted(maps.Keys(selector)) {
@@ -86,7 +79,7 @@ func (d *daemon) successorFits(set *workload, node *kube.Node) error {
 			return fmt.Errorf("no pod would follow it, because the node lacks the label %s=%s: add that, or correct cluster.nodeSelector. Retire a node before it leaves the selector", key, selector[key])
 		}
 	}
-	return nil
+	return d.successorHasRoom(ctx, &set.Spec.Template.Spec.demand, node)
 }
 
 // successorWorks returns why the next pod would not serve. It cannot start beside this one, so the operator's pod is the

@@ -29,6 +29,8 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 		"not selected":  {revision: "old", selector: pool, want: 5 * time.Minute},
 		"retired":       {revision: "old", selector: pool, labels: map[string]string{"/" + storageLabel: unused}, want: time.Minute},
 		"fits":          {revision: "old", cpu: "500m", want: time.Minute},
+		"fills it":      {revision: "old", cpu: "700m", want: time.Minute},
+		"would preempt": {revision: "old", cpu: "701m", want: 5 * time.Minute},
 		"too large":     {revision: "old", cpu: "500", want: 5 * time.Minute},
 		"skip-turn":     {revision: "new", hurry: "true"},
 	} {
@@ -47,6 +49,15 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 			}
 			if err := errors.Join(api.Create(ctx, kube.Nodes, node, nil), api.Create(ctx, path.Dir(d.pathOf(masterKind)), set, nil)); err != nil {
 				t.Fatal(err)
+			}
+			for component, cpu := range map[string]string{"master": "400m", "other": "1300m"} {
+				running := map[string]any{
+					"metadata": kube.Meta{Name: component, Namespace: "n", Labels: map[string]string{instanceLabel: "dfs", componentLabel: component}},
+					"spec":     map[string]any{"containers": []any{map[string]any{"resources": map[string]any{"requests": map[string]string{"cpu": cpu}}}}},
+				}
+				if err := api.Create(ctx, "/api/v1/namespaces/n/pods", running, nil); err != nil {
+					t.Fatal(err)
+				}
 			}
 			began := time.Now()
 			if d.awaitTurn(ctx); time.Since(began).Round(time.Minute) != c.want {

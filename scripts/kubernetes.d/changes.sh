@@ -64,6 +64,12 @@ step_second_fault() {
   ours rollout restart daemonset/dfs-{node,keeper} deployment/dfs-{operator,controller} >/dev/null
   await 120 says 'Insufficient cpu' field --namespace storage pods --selector app.kubernetes.io/component=node '.items[*].status.conditions[*].message'
   rolled_out storage daemonset/dfs-keeper deployment/dfs-operator
+  before=$(servers)
+  change --set cluster.chunkResources.requests.cpu=600m
+  waits_for 'than the node has free'
+  expect 'masters and chunk servers' "$(servers)" "$before"
+  change --set cluster.chunkResources.requests.cpu=100m
+  rolled_out storage daemonset/dfs-chunk
   for name in $(node_names); do writes "full-$name"; done
   expect 'preempted pods' "$(field events --field-selector reason=Preempted '.items[*].message')" ''
   clear_away
