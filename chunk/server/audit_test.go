@@ -48,7 +48,7 @@ func TestAuditFindsDamageInUnopenedFiles(t *testing.T) {
 		}
 		return errors.Join(f.Truncate(size), f.Close())
 	}
-	if err := errors.Join(cut(files[2], 0), cut(files[5], dfs.FirstRecord), fs.Remove(files[1]), fs.Flip(files[3], 20, 1)); err != nil {
+	if err := errors.Join(cut(files[2], 0), cut(files[5], dfs.FirstRecord), fs.Remove(files[1]), fs.Flip(files[3], 20, 1), fs.Flip(files[3], dfs.FirstRecord+20, 1)); err != nil {
 		t.Fatal(err)
 	}
 	list[4].End += dfs.PageBytes

@@ -20,7 +20,7 @@ func TestNewReader(t *testing.T) {
 		"opened":             {[]Gate{private}, []Gate{open}, 0o644, "all users"},
 		"closed":             {[]Gate{open}, []Gate{private}, 0o644, ""},
 		"a private file":     {[]Gate{private}, []Gate{open}, 0o600, ""},
-		"closed above":       {[]Gate{private, private}, []Gate{private, open}, 0o644, ""},
+		"closed above":       {[]Gate{private, private}, []Gate{private, open}, 0o644, "all users (through any mount or S3 key below a closed parent)"},
 		"open to all before": {[]Gate{open}, []Gate{dir(0o777, 2, 2)}, 0o644, ""},
 		"another owner":      {[]Gate{private}, []Gate{dir(0, 2, 2)}, 0o644, "user 2"},
 		"another group":      {[]Gate{team}, []Gate{dir(0o750, 1, 2)}, 0o644, "group 2"},
