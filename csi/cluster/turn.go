@@ -49,7 +49,7 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 		case isShutOut(err) || kube.IsNotFound(err): // the chart 0.3.0 gives no right to read it
 			rollout, err = false, nil
 		case err == nil:
-			err = d.successorFits(ctx, set, &node)
+			err = d.successorFits(ctx, set, &node, rollout || set.rolls())
 			if rollout = rollout || set.rolls() || err != nil; rollout && err == nil { // a rollback does not take SIGTERM back
 				err = d.successorWorks(ctx, set)
 			}
@@ -69,7 +69,7 @@ func (d *daemon) awaitTurn(ctx context.Context) {
 }
 
 // successorFits returns an error if a node that is not retired would get no next pod. A node without a name could not be read.
-func (d *daemon) successorFits(ctx context.Context, set *workload, node *kube.Node) error {
+func (d *daemon) successorFits(ctx context.Context, set *workload, node *kube.Node, rollout bool) error {
 	if node.Name == "" || node.Labels[d.key(storageLabel)] == unused {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (d *daemon) successorFits(ctx context.Context, set *workload, node *kube.No
 			return fmt.Errorf("no pod would follow it, because the node lacks the label %s=%s: add that, or correct cluster.nodeSelector. Retire a node before it leaves the selector", key, selector[key])
 		}
 	}
-	return d.successorHasRoom(ctx, &set.Spec.Template.Spec.demand, node)
+	return d.successorHasRoom(ctx, set.Spec.Template.Spec.size(), node, rollout)
 }
 
 // successorWorks returns why the next pod would not serve. It cannot start beside this one, so the operator's pod is the

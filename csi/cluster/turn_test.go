@@ -50,19 +50,38 @@ func TestOnlyAnAdminEndsADaemonWithoutItsTurn(t *testing.T) {
 			if err := errors.Join(api.Create(ctx, kube.Nodes, node, nil), api.Create(ctx, path.Dir(d.pathOf(masterKind)), set, nil)); err != nil {
 				t.Fatal(err)
 			}
-			for component, cpu := range map[string]string{"master": "400m", "other": "1300m"} {
-				running := map[string]any{
-					"metadata": kube.Meta{Name: component, Namespace: "n", Labels: map[string]string{instanceLabel: "dfs", componentLabel: component}},
-					"spec":     map[string]any{"containers": []any{map[string]any{"resources": map[string]any{"requests": map[string]string{"cpu": cpu}}}}},
-				}
-				if err := api.Create(ctx, "/api/v1/namespaces/n/pods", running, nil); err != nil {
-					t.Fatal(err)
-				}
-			}
+			addPod(t, api, "a", "master", "400m")
+			addPod(t, api, "a", "other", "1300m")
 			began := time.Now()
 			if d.awaitTurn(ctx); time.Since(began).Round(time.Minute) != c.want {
 				t.Errorf("%s: waited %v, want %v", name, time.Since(began), c.want)
 			}
 		})
+	}
+}
+
+func addPod(t *testing.T, api *kube.Client, node, component, cpu string) {
+	t.Helper()
+	container := map[string]any{"resources": map[string]any{"requests": map[string]string{"cpu": cpu}}}
+	pod := map[string]any{
+		"metadata": kube.Meta{Name: component, Namespace: "n", Labels: map[string]string{instanceLabel: "dfs", componentLabel: component}},
+		"spec":     map[string]any{"nodeName": node, "containers": []any{container}},
+	}
+	if err := api.Create(t.Context(), "/api/v1/namespaces/n/pods", pod, nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRolloutLeavesNoRoomToAPendingPod(t *testing.T) {
+	for cpu, waits := range map[string]bool{"300m": false, "301m": true, "700m": true, "701m": false} {
+		api := fakekube.Start(t).InMemory(func() bool { return false })
+		addPod(t, api, "a", "master", "400m")
+		addPod(t, api, "a", "other", "1300m")
+		addPod(t, api, "", "pending", cpu)
+		d, node := daemon{kind: masterKind, release: release{api: api, namespace: "n", name: "dfs"}}, kube.Node{Meta: kube.Meta{Name: "a"}}
+		node.Status.Allocatable = map[string]kube.Quantity{"cpu": "2"}
+		if err := d.successorHasRoom(t.Context(), room{0.4}, &node, true); (err != nil) != waits {
+			t.Errorf("beside a pending pod of %s: %v", cpu, err)
+		}
 	}
 }

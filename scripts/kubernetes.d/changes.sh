@@ -67,9 +67,9 @@ step_second_fault() {
   before=$(servers)
   change --set cluster.chunkResources.requests.cpu=600m
   waits_for 'than the node has free'
-  expect 'masters and chunk servers' "$(servers)" "$before"
   change --set cluster.chunkResources.requests.cpu=100m
-  rolled_out storage daemonset/dfs-chunk
+  waits_for 'would take its room' # the new controller is pending
+  expect 'masters and chunk servers' "$(servers)" "$before"
   for name in $(node_names); do writes "full-$name"; done
   expect 'preempted pods' "$(field events --field-selector reason=Preempted '.items[*].message')" ''
   clear_away
