@@ -178,10 +178,10 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 		}
 		suid := in.attr.Mode&0o6000 != 0 && killSuid
 		kill = suid || in.attr.Flags&dfs.FlagCapability != 0 // the leader removes it with any commit
-		full := in.fs.app.Full(in.attr.Layout)
+		full, behind := in.fs.app.Full(in.attr.Layout), in.fs.app.Behind(in.attr.Layout)
 		var k int
 		var push, first bool
-		if !full {
+		if !full && !behind {
 			in.data.Striped = held.Stripes != nil
 			k, push, first = in.writeLocked(p[n:], off+int64(n), suid, in.fs.alloc)
 			receipt.Of(ctx).Reach(off + int64(n+k)) // before a commit can take the bytes out of the journal
@@ -215,7 +215,11 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 		if err := bounded.Err(); err != nil {
 			return n, kill, fmt.Errorf("no memory for the write, because older writes are not on the chunk servers yet: %w", err)
 		}
-		in.fs.awaitMemory(bounded)
+		if behind {
+			in.fs.awaitCommit(bounded)
+		} else {
+			in.fs.awaitMemory(bounded)
+		}
 	}
 }
 

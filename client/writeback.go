@@ -107,8 +107,13 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 
 // awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees.
 func (fs *FS) awaitMemory(ctx context.Context) {
-	defer fs.life.Activity.Wait(ctx, activity.Chunks).End()
 	fs.flushAll()
+	fs.awaitCommit(ctx)
+}
+
+// awaitCommit waits a moment for a commit to free memory.
+func (fs *FS) awaitCommit(ctx context.Context) {
+	defer fs.life.Activity.Wait(ctx, activity.Chunks).End()
 	fs.memory.Wait(ctx, memoryPause)
 }
 

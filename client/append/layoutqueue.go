@@ -22,6 +22,7 @@ type layoutQueue struct {
 	pumping     bool   // a goroutine is sending records; there is only one, so that they go in order
 	records     int    // without an answer
 	bytes       int    // payload of them
+	stored      throughput
 	fullUntil   time.Time
 	paused      time.Time // of the last write to the last chunk that was sealed for being idle
 	retryAt     time.Time // nothing is sent before

@@ -303,6 +303,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		c.acked = done.end
 		l.records--
 		l.bytes -= done.length
+		l.stored.note(done, now)
 		a.stats.AppendTime += now.Sub(done.at)
 		moved = true
 		for _, p := range done.pieces {

@@ -83,7 +83,7 @@ func (d *diagnosis) lateReturn(l *leadership) {
 		session, _, err = v.Session(id)
 		return err
 	})
-	d.say("WAITING_FOR_CLIENTS", warning, "check the network and the load of that machine; behind a slow link, mount with a smaller dirty=",
+	d.say("WAITING_FOR_CLIENTS", warning, "check the network and the load of that machine",
 		"the mount %s:%s takes over %v to write back a file that another client waits for", session.Host, session.Mountpoint, patience)
 }
 
