@@ -49,6 +49,7 @@ type Keeper struct {
 
 	current     atomic.Bool  // nothing has changed since the last scheduled snapshot
 	missed      atomic.Int32 // scheduled snapshots that were due since the last, and were not created
+	purges      atomic.Int64 // counts proposals of purges, before and after each
 	restoring   atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
 	sweep       wait.Kick    // there may be old rows to free
 	rescheduled atomic.Bool  // the schedule of some area has changed

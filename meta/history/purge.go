@@ -99,7 +99,9 @@ func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 		for _, ino := range batch {
 			ops = append(ops, &meta.Purge{Ino: ino})
 		}
-		if _, err := k.term.KeepAll(ops); err != nil { // checkPurged finds what the state has refused
+		k.purges.Add(1)
+		_, err := k.term.KeepAll(ops)
+		if k.purges.Add(1); err != nil { // checkPurged finds what the state has refused
 			return err
 		}
 	}

@@ -80,7 +80,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	}
 	defer report(r.progress)
 	defer k.Reschedule() // folders come back with their schedules
-	req, began := j.req, k.group.Now()
+	req, began, purges := j.req, k.group.Now(), k.purges.Load()
 	begun, err := k.restoreEntry(ctx, j.key)
 	if err != nil {
 		return err
@@ -101,6 +101,9 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	}
 	if err == nil {
 		err = k.group.ReadLong(ctx, func(v meta.View) error { return query.CheckRestore(v, req.From, r.place, began, ctx.Err) })
+	}
+	if err == nil && k.purges.Load() != purges {
+		err = k.checkNoPurge(ctx, req.From, r.place, plan.Purged)
 	}
 	for area := range r.packed {
 		err = cmp.Or(err, k.group.Failure(k.cfg.Areas.Unpack(area)))

@@ -177,3 +177,16 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 	}
 	return plan, done, err
 }
+
+// checkNoPurge fails if a target has more purged files than the plan of its restore has named.
+func (k *Keeper) checkNoPurge(ctx context.Context, snapshot uint64, place meta.Target, named int) error {
+	var plan query.Plan
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		plan, err = query.PlanRestore(v, snapshot, place)
+		return err
+	})
+	if err == nil && plan.Purged > named {
+		return status.Error(codes.FailedPrecondition, "files were purged during the restore, so they are missing, or have come back just before: run it again to list them")
+	}
+	return err
+}

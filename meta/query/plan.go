@@ -22,6 +22,7 @@ type Plan struct {
 	Stay   map[string]bool          // the folders above what the snapshot leaves out, by their paths below the target
 	Missed uint64                   // names for which the restore will fail
 	Brings bool                     // it does more than remove names
+	Purged int                      // files of the snapshot that a purge has taken
 	Usurps []Usurper
 	Reader string // who could not reach the target then, and can today; see access.NewReader
 	Only   string // a file that the restore would remove for its old name, which is purged
@@ -93,8 +94,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		p.rules, err = v.Rules()
 	}
 	if err == nil {
-		p.noteAside()
-		err = Compare(p.then, v, top, p.add)
+		err = cmp.Or(p.noteAside(), Compare(p.then, v, top, p.add))
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
 		if l := p.gone[ino]; l.replaced && l.seen < l.of {
@@ -123,7 +123,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Usurps: p.usurps}
+	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Purged: len(p.purged), Usurps: p.usurps}
 	if err == nil && len(p.purged) > 0 {
 		plan.Only, err = p.onlyCopy()
 	}
@@ -133,14 +133,26 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	return plan, err
 }
 
-// noteAside notes that the S3 object with the target's name is another file, as "a" is beside "a/b".
-func (p *planner) noteAside() {
-	folder, name := path.Split(p.top)
-	aside := path.Join(folder, object.Escaped(name))
-	old, _ := p.now.Then(p.then.SnapshotNumber, meta.Target{Folder: dfs.RootIno, Top: "/", Below: aside[1:]}) // mostly both are missing
-	if now, _ := p.now.Walk(dfs.RootIno, aside); old.IsFile() || now.IsFile() {
-		p.note("the S3 object of this name is or was the file %s, which is not restored: to get it back, restore that path or %s", aside, path.Clean(folder))
+// noteAside notes an S3 object that the restore does not cover, although it has the target's name.
+func (p *planner) noteAside() error {
+	aside, err := changedAside(p.now, p.then.SnapshotNumber, p.top)
+	if aside != "" {
+		p.missed++
+		p.note("the S3 object of this name is or was the file %s, which is not restored: to get it back, restore that path or %s", aside, path.Dir(aside))
 	}
+	return err
+}
+
+// changedAside returns the file of the S3 object that stands beside a path, as "a" does beside "a/b", if it is not as in a snapshot.
+func changedAside(v meta.View, snapshot uint64, top string) (string, error) {
+	folder, name := path.Split(top)
+	aside := path.Join(folder, object.Escaped(name))
+	old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: aside[1:]}) // mostly both are missing
+	now, _ := v.Walk(dfs.RootIno, aside)
+	if same, err := Unchanged(v.At(snapshot), v, &old, &now); same || !old.IsFile() && !now.IsFile() {
+		return "", err
+	}
+	return aside, nil
 }
 
 // onlyCopy finds Plan.Only. A restored file counts as its original.

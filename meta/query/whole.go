@@ -101,10 +101,14 @@ func (d *Difference) missed(today meta.View, snapshot uint64) bool {
 func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, stop func() error) error {
 	old, oldErr := v.Then(snapshot, at)
 	now, err := v.Walk(dfs.RootIno, at.Path())
-	if err = cmp.Or(oldErr, err); err != nil {
+	aside, asideErr := changedAside(v, snapshot, at.Path())
+	if err = cmp.Or(oldErr, err, asideErr); err != nil {
 		return err
 	}
 	var left leftout.Names
+	if aside != "" {
+		left.Add(aside + " (the S3 object of this name)")
+	}
 	linked := map[dfs.Ino]dfs.Ino{} // the file of today for an old one with several names
 	err = Compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
 		if same && !d.LeftOut && !d.Old.IsDir() && d.Old.Nlink > 1 {

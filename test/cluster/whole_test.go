@@ -234,3 +234,25 @@ func TestRestoreFollowsNoFolderOutOfItsPath(t *testing.T) {
 		u.want("the deep end", errorOf(u.fs.Stat(t.Context(), "/safe"+strings.Repeat("/d", 35))), dfs.ENOENT)
 	})
 }
+
+func TestRestoreFailsForAFileThatIsPurgedMeanwhile(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		u, _ := c.away(t, "A")
+		u.deepTree("/top", 40)
+		deep := "/top" + strings.Repeat("/d", 35)
+		folder, err := u.fs.Stat(t.Context(), deep)
+		u.ok("stat", err)
+		u.create(folder.Ino, "secret")
+		number := c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		done := make(chan error, 1)
+		go func() { done <- c.restore("/top", number) }()
+		for len(done) == 0 && errorOf(u.fs.Stat(t.Context(), "/top/d")) != nil {
+			time.Sleep(timesLag)
+		}
+		u.ok("purge", c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+			return errorOf(admin.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte(deep + "/secret")}}))
+		}))
+		u.mentions(fmt.Sprint(<-done), "purged during the restore")
+	})
+}

@@ -138,6 +138,6 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 	must(t, client.Put("box/a", []byte("good")))
 	h.run(0, "dfs snapshot create s")
 	must(t, client.Put("box/a", []byte("bad")))
-	h.run(0, "dfs snapshot restore box/a --at s --yes 2>said; grep 'note.*s3-f-a' said; dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a",
+	h.run(0, failsWith("dfs snapshot restore box/a --at s --yes", "s3-f-a")+"dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a; dfs snapshot restore box/a --at s --yes",
 		failsWith("dfs purge -r s3://box/a/ --yes", "final slash")+"dfs purge -r s3://box/a --yes; test ! -e .dfs-snapshots/s/box/a/b")
 }
