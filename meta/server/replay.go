@@ -248,6 +248,7 @@ func (l *leadership) unreplayed(m *dfs.ClusterMap) map[dfs.PG]bool {
 // sealedCopy is what a server has of a chunk that the leader has sealed.
 type sealedCopy struct {
 	records   map[uint32]*chunkpb.IntentsReply_Record // with intents, by offset; nil when the server has not answered
+	ends      map[uint32]uint32                       // of all whole records, by offset
 	end       uint32                                  // of the records that follow the committed ones without a gap
 	recovered bool                                    // the server has restarted, so it may have had more records than it knows
 	err       error                                   // why it has not answered
@@ -316,7 +317,7 @@ func syncedRecords(copies []sealedCopy, layout dfs.Layout) (all map[uint32]*chun
 	return all, doubt
 }
 
-// readableEnd returns the end up to which as many copies are whole as it takes to read the chunk. A record behind it was
+// readableEnd returns the end up to which each record is whole in as many copies as it takes to read it. A record behind it was
 // not synced, and a chunk that is committed beyond it could not be restored.
 func readableEnd(copies []sealedCopy, data int) uint32 {
 	var ends []uint32
@@ -326,7 +327,18 @@ func readableEnd(copies []sealedCopy, data int) uint32 {
 		}
 	}
 	slices.Sort(ends)
-	return ends[len(ends)-data]
+	for end := ends[len(ends)-data]; ; { // each copy may have another record damaged
+		have, next := 0, end
+		for _, x := range copies {
+			if x.ends[end] > end {
+				have, next = have+1, x.ends[end]
+			}
+		}
+		if have < data {
+			return end
+		}
+		end = next
+	}
 }
 
 // tornCopies lists the copies with a damaged record before the committed end.
@@ -355,7 +367,7 @@ func (l *leadership) sealedRecords(ctx context.Context, server *dfs.Server, c *m
 	if e := dfs.Errno(sealed.Errno); e != dfs.OK {
 		return x, e
 	}
-	x.records = map[uint32]*chunkpb.IntentsReply_Record{}
+	x.records, x.ends = map[uint32]*chunkpb.IntentsReply_Record{}, map[uint32]uint32{}
 	x.end = max(c.Committed, dfs.FirstRecord)
 	for from := uint32(dfs.FirstRecord); ; {
 		r, err := client.Intents(ctx, &chunkpb.IntentsRequest{Chunk: uint64(c.ID), Cluster: cluster, From: from})
@@ -369,7 +381,7 @@ func (l *leadership) sealedRecords(ctx context.Context, server *dfs.Server, c *m
 			return x, fmt.Errorf("the server says that the chunk is of session %d", r.Session)
 		}
 		for _, rec := range r.Records {
-			if rec.Record == x.end {
+			if x.ends[rec.Record] = rec.End; rec.Record == x.end {
 				x.end = rec.End
 			}
 			if len(rec.Intents) > 0 {

@@ -176,6 +176,16 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 	}
+	rotInEach := func(c *Cluster) {
+		for i, name := range servers {
+			if c.rot(c.Disk(name), "/", data[16_100+1000*i:][:100]) == 0 {
+				c.t.Fatalf("%s lacks the record", name)
+			}
+			c.Restart(name)
+		}
+		time.Sleep(30 * time.Second)
+		c.check(&adminpb.CheckRequest{Repair: true})
+	}
 	readErrors := func(c *Cluster) {
 		for _, s := range c.chunks {
 			defer c.Disk(s.name).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Err: syscall.EIO})()
@@ -188,7 +198,8 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 		start  func(*Cluster)
 	}{
 		"rot and a late disk": {"copies=2", rotAndLateDisk}, "rot": {"copies=3", lateServer}, "rot in one of two": {"copies=2", lateServer},
-		"rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors},
+		"another record in each copy": {"copies=3", rotInEach},
+		"rot in a fragment":           {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, Options{Masters: 1, Disks: 2, RepairAfter: 90 * time.Second}, func(t *testing.T, c *Cluster) {
