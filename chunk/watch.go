@@ -30,6 +30,7 @@ type Condition struct {
 	Sync       time.Duration // the usual time of a sync on the slowest disk; 0: not known
 	Hung       []string      // data folders whose disk does not answer
 	Unreadable []string      // data folders whose disk could not be read at Open, or fails since
+	Away       bool          // a disk cannot be read, and is not given up yet
 	Dead       time.Duration // how long no disk can be read; 0: one can
 	Frozen     time.Duration // how long no disk can be written; 0: one can
 }
@@ -47,6 +48,7 @@ func (s *Store) Condition() Condition {
 			c.Unreadable = append(c.Unreadable, v.dir)
 		}
 		reads = reads || v.reads()
+		c.Away = c.Away || !v.reads() && !v.broken.Load()
 		c.Frozen = min(c.Frozen, v.idle(now))
 		if d, n := v.fs.SyncTime(now); n >= syncsMin {
 			c.Sync = max(c.Sync, d, time.Microsecond) // 0 means that it is not known
@@ -64,6 +66,12 @@ func (s *Store) Hung(id dfs.ChunkID) error {
 		return c.volume.answers()
 	}
 	return nil
+}
+
+// Away reports whether the whole disk of a chunk cannot be read. That says nothing about the fragment's bytes.
+func (s *Store) Away(id dfs.ChunkID) bool {
+	c := s.peek(id)
+	return c != nil && !c.volume.reads()
 }
 
 // answers returns an error while the disk hangs.

@@ -88,6 +88,7 @@ const (
 	DiskReserve                        // only the reserve is left
 	DisksDead                          // no disk could be read for a while
 	DisksFrozen                        // no disk could be written for so long that other servers have to restore its data
+	DiskAway                           // a disk cannot be read, and its fragments are not reported as lost yet
 )
 
 // Figures are the facts about a daemon that change.

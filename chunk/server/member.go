@@ -251,6 +251,9 @@ func (s *Server) figures() gossip.Figures {
 	if len(c.Unreadable)+len(after.Unreadable) > 0 {
 		f.Trouble |= gossip.DiskUnreadable
 	}
+	if c.Away {
+		f.Trouble |= gossip.DiskAway
+	}
 	if c.Dead >= deadAfter {
 		f.Trouble |= gossip.DisksDead
 	}

@@ -58,6 +58,9 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 			s.repairs.noteMissing(id)
 			s.repairs.kick.Wake()
 		}
+		if err != nil && s.store.Away(id) {
+			err = fmt.Errorf("its disk fails or does not answer: %w", dfs.ENODEV)
+		}
 		errno, text := verdict(err)
 		if err := out.Send(&chunkpb.VerifyReply{Chunk: f.Chunk, Errno: errno, Error: text, Holes: holes}); err != nil {
 			return err

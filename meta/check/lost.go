@@ -56,6 +56,9 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		f.Text += ", because some of their bytes are damaged in all copies; --repair saves the other files of this chunk"
 	case l.doubtful(id):
 		f.Kind, f.Text = "doubtful", "only damaged copies are left: read these files, and replace those that fail"
+		if len(l.away) > 0 {
+			f.Text += ", unless these servers or their disks come back: " + strings.Join(l.away, ", ")
+		}
 	case len(l.away) > 0:
 		f.Text += fmt.Sprintf(" while these servers are away: %s", strings.Join(l.away, ", "))
 	}

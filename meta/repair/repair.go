@@ -149,10 +149,13 @@ func (kp *Keeper) noteAway(m *dfs.ClusterMap) {
 // while the leader is still looking at the chunks.
 func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
 	late := kp.absent()
-	st := kp.chunks.repairState()
+	if len(late) == 0 {
+		return func(dfs.PG, dfs.NodeID) bool { return false }
+	}
+	st := kp.cautiousState(m)
 	known, pinned := st.Epoch == m.Epoch, st.pinned
 	var unreplayed map[dfs.PG]bool
-	if len(late) > 0 && kp.cfg.Unreplayed != nil {
+	if kp.cfg.Unreplayed != nil {
 		unreplayed = kp.cfg.Unreplayed(m)
 	}
 	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] && !unreplayed[pg] }

@@ -35,7 +35,7 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 			return nil, err
 		}
 		// Look now, because this change may have waited for other changes by which the server got data.
-		st := kp.chunks.repairState()
+		st := kp.cautiousState(kp.group.Map())
 		var m *dfs.ClusterMap
 		var level uint32
 		err = kp.group.Read(ctx, func(v meta.View) (err error) {
@@ -80,7 +80,7 @@ func (kp *Keeper) changeServer(m *dfs.ClusterMap, st *State, servers []dfs.Serve
 		// The id stays known, so that the server cannot come back by itself. Its name is free.
 		x.State, x.Name = dfs.ServerGone, x.Name+removedSuffix(x.ID)
 	case adminpb.SetServerRequest_MAINTENANCE:
-		return maintain(m, x, st, time.Duration(req.ForNanos), kp.cfg.Now())
+		return kp.maintain(m, x, st, time.Duration(req.ForNanos), kp.cfg.Now())
 	case adminpb.SetServerRequest_WEIGHT:
 		switch size := kp.sizeOf(x.ID); {
 		case req.Weight > 0:
@@ -145,7 +145,7 @@ func replaced(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server, successor 
 }
 
 // maintain allows a server to be down for a while without being replaced.
-func maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.Duration, now time.Time) error {
+func (kp *Keeper) maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.Duration, now time.Time) error {
 	switch {
 	case d <= 0:
 		x.Until = 0
@@ -154,7 +154,7 @@ func maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.Duration, now 
 		return status.Errorf(codes.InvalidArgument, "%v is too long: at most %v", d, maintenanceMax)
 	case x.State == dfs.ServerDown: // it is down already, so nothing depends on this
 	default:
-		if err := Sparable(m, st, map[dfs.NodeID]bool{x.ID: true}); err != nil {
+		if err := kp.Sparable(m, st, map[dfs.NodeID]bool{x.ID: true}); err != nil {
 			return err
 		}
 	}
@@ -164,12 +164,17 @@ func maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.Duration, now 
 
 // Sparable returns an error when the cluster cannot do without some servers for a while, because data depends on
 // them, or writes.
-func Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]bool) error {
+func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]bool) error {
 	switch {
 	case st.Epoch != m.Epoch:
 		return status.Error(codes.FailedPrecondition, "the leader is still checking which copies are missing: try again in a few seconds")
 	case st.Chunks > 0:
 		return status.Errorf(codes.FailedPrecondition, "%d chunks lack copies or fragments already: wait until they are restored (dfs status)", st.Chunks)
+	}
+	for _, id := range kp.AwayDisks(m) {
+		if !without[id] {
+			return status.Errorf(codes.FailedPrecondition, "a disk of chunk server %s cannot be read: wait until it is back, or its data is restored (dfs status)", m.Server(id).Name)
+		}
 	}
 	groups := 0
 	for pg, acting := range m.Acting {

@@ -97,7 +97,7 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 		}
 		return nil, status.Errorf(codes.NotFound, "no chunk server is named %s", req.Server)
 	}
-	if err := repair.Sparable(m, &st, without); err != nil || req.DryRun {
+	if err := l.keeper.Sparable(m, &st, without); err != nil || req.DryRun {
 		return out, err
 	}
 	for _, addr := range addrs {

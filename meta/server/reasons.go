@@ -72,6 +72,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 		d.groups(snap.unused)
 	}
 	d.repair(out.Repair.GetLost() > 0 && s.keepsUnknown())
+	d.awayDisks()
 	d.leader()
 	s.scrubber.Reasons(out.Masters, d.say)
 	d.masters()
@@ -215,6 +216,19 @@ func (d *diagnosis) repair(restored bool) {
 			next = "make room on the full servers: what they lack waits for that"
 		}
 		d.say("REPAIRING", warning, next, "%s", repairText(r))
+	}
+}
+
+// awayDisks looks for data that depends on disks which their servers still wait for.
+func (d *diagnosis) awayDisks() {
+	l, m := d.s.leading.Load(), d.s.mapNow()
+	if l == nil || m == nil || d.Repair.GetLost() > 0 {
+		return
+	}
+	away := l.keeper.AwayDisks(m)
+	if n := len(l.keeper.Dependent(away)); n > 0 {
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring back the failed disks, or the servers that are down; dfs check --lost names the files",
+			"the data of %d placement groups may be unreadable, because it depends on chunk servers with a failed disk, such as %s", n, m.Server(away[0]).Name)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -45,6 +46,13 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 	for _, r := range st.Reasons {
 		if health.Find(r.Code).StopsRestarts && (r.Code != "SERVER_DOWN" || missesServer(s.mapNow(), st.Servers)) {
 			reply.Wait = r.Code + ": " + r.Message
+			return reply, nil
+		}
+	}
+	m := s.mapNow()
+	for _, id := range l.keeper.AwayDisks(m) {
+		if x := m.Server(id); !strings.HasSuffix(req.Name, " on "+x.Host) { // its own restart may be the cure
+			reply.Wait = fmt.Sprintf("a disk of chunk server %s cannot be read, and its data is not restored yet", x.Name)
 			return reply, nil
 		}
 	}

@@ -1,0 +1,67 @@
+package repair
+
+import (
+	"math/bits"
+	"slices"
+
+	"dfs"
+	"dfs/gossip"
+)
+
+// A server waits repair-after for a disk that hangs or fails, and only then reports its fragments as lost. The leader does
+// not know which disk has which fragment. So meanwhile it relies on no fragment of that server.
+
+// AwayDisks lists the servers that are up, and wait for a disk that they cannot read.
+func (kp *Keeper) AwayDisks(m *dfs.ClusterMap) (servers []dfs.NodeID) {
+	if g := kp.cfg.Gossip(); g != nil {
+		for _, x := range g.Members() {
+			if x.Trouble&gossip.DiskAway != 0 && Serves(m, x.ID) {
+				servers = append(servers, x.ID)
+			}
+		}
+	}
+	slices.Sort(servers)
+	return servers
+}
+
+// Dependent returns the placement groups with data that cannot be read without some servers.
+func (kp *Keeper) Dependent(servers []dfs.NodeID) map[dfs.PG]bool {
+	x := kp.chunks
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(servers) == 0 || x.m == nil {
+		return nil
+	}
+	groups := map[dfs.PG]bool{}
+	depends := func(pg dfs.PG, present uint32) bool {
+		home, serving := x.groups[pg].place(x.m, pg)
+		others := serving & present
+		for i, id := range home {
+			if slices.Contains(servers, id) {
+				others &^= 1 << i
+			}
+		}
+		return others != serving&present && bits.OnesCount32(others) < pg.Layout().Data()
+	}
+	for pg, g := range x.groups {
+		if len(g.entries) > g.removed && depends(pg, ^uint32(0)) {
+			groups[pg] = true
+		}
+	}
+	for id := range x.missing {
+		pg := id.PG(x.m.Buckets)
+		if k, ok := x.groups[pg].get(id); ok && depends(pg, k.present) {
+			groups[pg] = true
+		}
+	}
+	return groups
+}
+
+// cautiousState is State for giving a server up: a group that depends on an away disk keeps its absent servers too.
+func (kp *Keeper) cautiousState(m *dfs.ClusterMap) State {
+	st := kp.chunks.repairState()
+	for pg := range kp.Dependent(kp.AwayDisks(m)) {
+		st.pinned[pg] = true
+	}
+	return st
+}

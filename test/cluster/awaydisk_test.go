@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"fmt"
+	"path"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/proto/adminpb"
+)
+
+func TestNothingReliesOnAFailedDisk(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+		data := content(1, 20_000)
+		layout, err := dfs.ParseLayout("ec=2+1")
+		c.ok(err)
+		c.briefly(t, func(u user) {
+			u.ok("policy", u.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout))
+			u.syncs(u.file(dfs.RootIno, "f"), data, 0)
+		})
+		c.whole()
+		u, folder := user{t, "A", c.Client()}, path.Base(c.chunks[1].dir)+"-disk-2"
+		mend := c.Disk("chunk-2").Fail(disk.Rule{Op: disk.OpUsage, Path: folder, Err: syscall.EIO})
+		c.names("DISK_UNREADABLE", "chunk-2")
+		maintenance := &adminpb.SetServerRequest{Name: "chunk-3", Change: adminpb.SetServerRequest_MAINTENANCE, ForNanos: int64(time.Minute)}
+		u.mentions(fmt.Sprint(c.change(maintenance)), "a disk of chunk server chunk-2")
+		c.Kill("chunk-3")
+		c.names("CHUNKS_UNREADABLE", "chunk-2")
+		time.Sleep(10 * time.Second)
+		u.mentions(fmt.Sprint(c.setServer("chunk-3", adminpb.SetServerRequest_REMOVE)), "may have the only copy")
+		mend()
+		c.Eventually("the removal", func() error { return c.setServer("chunk-3", adminpb.SetServerRequest_REMOVE) })
+		u.contents(u.find(dfs.RootIno, "f"), data)
+	})
+}
