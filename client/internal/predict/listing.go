@@ -96,12 +96,13 @@ func (a *Advisor) EndList(parent dfs.Ino, cookie uint64, more bool) {
 	}
 }
 
-// KeepListing keeps the counts of a folder whose names outlive its lease. whole says that the lists have helped.
+// KeepListing keeps the counts of a folder whose names outlive its lease. whole says that no name is missing:
+// a list would then bring only what the next lease brings anyway.
 func (a *Advisor) KeepListing(folder dfs.Ino, whole bool) {
 	const most = 256
 	s := a.hintsOf(folder).listing
 	if whole {
-		s.times = 0
+		s = listing{}
 	}
 	if a.kept == nil || len(a.kept) >= most {
 		a.kept = map[dfs.Ino]listing{}
