@@ -49,7 +49,7 @@ func (r *recall) awaitGrant() {
 	}
 }
 
-// passFiles writes back the few small files that were renamed into place in a turn, and gives up their leases as the leader wants
+// passFiles writes back the few small files that were just made or renamed into place, and gives up their leases as the leader wants
 // that on the folder. The next client is likely to read them, and would need a recall for each.
 func (r *recall) passFiles() (back []*metapb.Returned) {
 	fs := r.fs

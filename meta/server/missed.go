@@ -35,7 +35,7 @@ func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, 
 				return err
 			}
 			missed.Names = append(missed.Names, &metapb.MissedNames_Name{Name: []byte(name), Ino: uint64(attr.Ino)})
-			if attr.IsFile() {
+			if attr.IsFile() || attr.IsDir() {
 				inos = append(inos, attr.Ino)
 				if name == string(req.Awaits) {
 					awaited = []dfs.Ino{attr.Ino}
@@ -55,7 +55,7 @@ func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, 
 	if len(inos) == 0 {
 		return nil
 	}
-	// A file that one mount hands to another is read next.
+	// What one mount hands to another is read next.
 	leases := l.leases.GrantSpeculative(session, !req.Turn, inos...)
 	out.Leases = append(out.Leases, leases...)
 	missed.Files, err = l.s.leasedFiles(ctx, leases)

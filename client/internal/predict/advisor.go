@@ -12,6 +12,7 @@ type Advisor struct {
 	kept     map[dfs.Ino]listing // of folders whose names outlive their leases
 	streak   streak
 	wishes   wishes
+	fresh    fresh
 	walk     recallWalk
 	missedIn [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 	idle     int        // recalls of turns in a row, during which no program has needed the inode

@@ -54,6 +54,7 @@ func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.l
 // ChangedHere notes a change in memory of some inodes. named is the one that a rename or link gives a name; 0: none.
 func (a *Advisor) ChangedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino) {
 	a.streak.note(m)
+	a.fresh.note(m)
 	for _, ino := range inos {
 		a.Used(ino)
 	}
@@ -68,6 +69,7 @@ func (a *Advisor) ChangedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino)
 func (a *Advisor) ChangedThere(m *metapb.Mutation, neighbours func(most int) []dfs.Ino) (files []dfs.Ino, folders bool) {
 	s := &a.streak
 	s.note(m)
+	a.fresh.note(m)
 	if a.turnOf(FolderOf(m)).named(0); !heuristic.Streaks.On() {
 		return nil, false
 	}

@@ -148,10 +148,13 @@ func (a *Advisor) Passes(folder dfs.Ino) bool {
 	return t != nil && len(t.files) <= turnFiles && heuristic.PassFiles.On()
 }
 
-// TakePassed returns those files.
+// TakePassed notes a recall, and returns the inodes that go with the lease.
 func (a *Advisor) TakePassed(folder dfs.Ino) (files []dfs.Ino) {
 	if t := a.turnOf(folder); a.Passes(folder) {
 		files, t.files = t.files, nil
+	}
+	if ino := a.fresh.recalled(folder); ino != 0 && !slices.Contains(files, ino) && heuristic.PassFiles.On() {
+		files = append(files, ino)
 	}
 	return files
 }
