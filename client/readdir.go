@@ -69,8 +69,11 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 		return Listing{}, at, err
 	}
 	list := Listing{Entries: make([]dfs.Entry, min(limit, len(reply.Entries))), End: reply.End && len(reply.Entries) <= limit, Parent: dfs.Ino(reply.Parent)}
-	for i := range list.Entries {
-		list.Entries[i] = lease.EntryFromProto(reply.Entries[i])
+	for i, e := range reply.Entries[:len(list.Entries)] {
+		list.Entries[i] = dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
+		if e.Attr != nil {
+			list.Entries[i].Attr = rpc.AttrFromProto(e.Attr)
+		}
 	}
 	fs.leases.CachePage(at, ino, cookie, reply)
 	return list, at, nil

@@ -213,7 +213,7 @@ func (l *Table) FindPlaces(places map[dfs.Ino]activity.Place) {
 	}
 	for folder, n := range l.inodes {
 		for name, ino := range n.Names {
-			if _, wanted := places[ino]; wanted {
+			if _, wanted := places[ino]; wanted && n.files == nil {
 				places[ino] = activity.Place{Folder: folder, Name: name}
 			}
 			pause()

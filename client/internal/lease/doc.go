@@ -9,6 +9,8 @@
 //   - recall.go, evict.go, attach.go: the three ways in which leases end;
 //   - missed.go, former.go: stale entries, and the proof that makes their names count again.
 //
+// Entry.Names is the only cache of names. listingpages.go gives them an order, and snapshot.go keeps those of a snapshot there.
+//
 // Pages, file locks and quota grants must change in one step with their lease. So their packages borrow Table.Mu. They may read an
 // Entry, and change what it covers. Only this package changes a mode. docs/internals/leases.md has the protocol.
 package lease

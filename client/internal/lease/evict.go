@@ -66,7 +66,7 @@ func (l *Table) LeastUsed() (old []dfs.Ino) {
 			break
 		}
 		if l.names > namesMax && n.Idle() {
-			l.dropNames(n)
+			l.evictNames(n)
 		}
 		if len(old) < excess && l.Evictable(n) {
 			old = append(old, n.Ino)

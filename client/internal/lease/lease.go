@@ -59,7 +59,7 @@ type Table struct {
 	nameless  []dfs.Ino          // without a name, to be evicted
 	kept      []*Entry           // stale folders whose changes the leader notes, the oldest first
 	former    former
-	pages     listingPages
+	listed    [listedMax]dfs.Ino // folders that may have a page, the oldest first
 }
 
 // Events joins the table to the other parts of a client. The table may hold its lock during each call.
@@ -107,12 +107,14 @@ type Entry struct {
 	LocksUnsent   bool       // the leader does not have all locks that programs of this client have
 
 	// What it covers.
-	Cached  bool               // attr is set
-	Leaf    bool               // it is no folder; this holds also while attr is not cached
-	Attr    dfs.Attr           // with all queued changes, without uncommitted bytes
-	Names   map[string]dfs.Ino // cached names in a folder; 0: the name is absent
-	entries int                // names that are not absent
-	target  string             // of a symlink; empty: not cached
+	Cached  bool                      // attr is set
+	Leaf    bool                      // it is no folder; this holds also while attr is not cached
+	Attr    dfs.Attr                  // with all queued changes, without uncommitted bytes
+	Names   map[string]dfs.Ino        // cached names in a folder; 0: the name is absent
+	entries int                       // names that are not absent
+	page    *listingPage              // the order of some of them; may be nil
+	files   map[dfs.Ino]*SnapshotFile // under the lease on a snapshot: see snapshot.go
+	target  string                    // of a symlink; empty: not cached
 	Extents data.Kept
 	Unread  bool // they were prefetched, and no program has used them yet
 

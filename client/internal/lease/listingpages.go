@@ -6,25 +6,27 @@ import (
 
 	"dfs"
 	"dfs/proto/metapb"
-	"dfs/rpc"
 )
 
-// listingPages is the last replies with entries of folders. The kernel lists a folder in small parts, and asks once
-// more at the end. One reply serves many of these calls. Table.Mu guards it.
-type listingPages struct {
-	pages [4]listingPage
-	next  int // the one to be replaced
+// listingPage gives some cached names of a folder their order: it is the last reply with entries behind a cookie. The kernel lists a
+// folder in small parts, and asks once more at the end. One reply serves many of these calls. It counts as long as the reply could
+// be cached.
+type listingPage struct {
+	at     RequestTime
+	from   uint64
+	order  []listedName
+	end    bool
+	parent dfs.Ino
 }
 
-// listingPage is the entries of a folder behind a cookie, without attributes. It counts as long as the reply could be cached.
-type listingPage struct {
-	folder  dfs.Ino
-	at      RequestTime
-	from    uint64
-	entries []*metapb.DirEntry
-	end     bool
-	parent  dfs.Ino
+// listedName is what a listing says of a name beyond Entry.Names.
+type listedName struct {
+	name   string
+	cookie uint64
+	typ    uint32
 }
+
+const listedMax = 4 // folders that have a listingPage
 
 // List is a part of a folder, as client.Listing describes it.
 type List struct {
@@ -33,26 +35,33 @@ type List struct {
 	Parent  dfs.Ino
 }
 
-// CachePage keeps a reply. It takes the attributes out of it.
+// CachePage keeps the order of a reply whose names are cached.
 func (l *Table) CachePage(at RequestTime, folder dfs.Ino, from uint64, reply *metapb.ReadDirReply) {
-	for _, e := range reply.Entries {
-		e.Attr = nil
+	p := &listingPage{at: at, from: from, order: make([]listedName, len(reply.Entries)), end: reply.End, parent: dfs.Ino(reply.Parent)}
+	for i, e := range reply.Entries {
+		p.order[i] = listedName{string(e.Name), e.Cookie, e.Type}
 	}
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	p := &l.pages
-	i := slices.IndexFunc(p.pages[:], func(o listingPage) bool { return o.folder == folder })
-	if i < 0 {
-		i, p.next = p.next, (p.next+1)%len(p.pages)
+	if !l.cacheable(folder, at) {
+		return
 	}
-	p.pages[i] = listingPage{folder: folder, at: at, from: from, entries: reply.Entries, end: reply.End, parent: dfs.Ino(reply.Parent)}
+	if l.inodes[folder].page = p; !slices.Contains(l.listed[:], folder) {
+		if oldest := l.inodes[l.listed[0]]; oldest != nil {
+			oldest.page = nil
+		}
+		copy(l.listed[:], l.listed[1:])
+		l.listed[listedMax-1] = folder
+	}
 }
 
-// dropBelow drops the pages of the folders in some folders.
-func (p *listingPages) dropBelow(parents ...dfs.Ino) {
-	for i := range p.pages {
-		if slices.Contains(parents, p.pages[i].parent) {
-			p.pages[i] = listingPage{}
+// dropPagesBelow drops the pages of the folders in some folders.
+//
+// +checklocks:l.Mu
+func (l *Table) dropPagesBelow(parents ...dfs.Ino) {
+	for _, folder := range l.listed {
+		if p := l.pageOf(folder); p != nil && slices.Contains(parents, p.parent) {
+			l.inodes[folder].page = nil
 		}
 	}
 }
@@ -61,12 +70,25 @@ func (p *listingPages) dropBelow(parents ...dfs.Ino) {
 //
 // +checklocks:l.Mu
 func (l *Table) pageOf(folder dfs.Ino) *listingPage {
-	for i := range l.pages.pages {
-		if p := &l.pages.pages[i]; p.folder == folder && l.cacheable(folder, p.at) {
-			return p
-		}
+	if n := l.inodes[folder]; n != nil && n.page != nil && l.cacheable(folder, n.page.at) {
+		return n.page
 	}
 	return nil
+}
+
+// evictNames drops the cached names of a folder, except those that a program is listing.
+//
+// +checklocks:l.Mu
+func (l *Table) evictNames(n *Entry) {
+	names, p := n.Names, l.pageOf(n.Ino)
+	if l.dropNames(n); p == nil {
+		return
+	}
+	for _, e := range p.order {
+		if ino := names[e.name]; ino != 0 {
+			l.SetName(n, e.name, ino)
+		}
+	}
 }
 
 // HasPage reports whether a part of the folder's listing is cached.
@@ -87,14 +109,19 @@ func (l *Table) List(folder dfs.Ino, cookie uint64, limit int, plus bool) (list 
 	if p == nil || p.from > cookie {
 		return List{}, 0, false
 	}
-	rest := p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].Cookie > cookie }):]
+	rest := p.order[sort.Search(len(p.order), func(i int) bool { return p.order[i].cookie > cookie }):]
 	if len(rest) == 0 && !p.end {
 		return List{}, 0, false
 	}
 	list = List{Entries: make([]dfs.Entry, min(limit, len(rest))), End: p.end && len(rest) <= limit, Parent: p.parent}
+	names := l.inodes[folder].Names
 	for i := range list.Entries {
 		e := &list.Entries[i]
-		if *e = EntryFromProto(rest[i]); !plus {
+		*e = dfs.Entry{Name: rest[i].name, Ino: names[rest[i].name], Type: rest[i].typ, Cookie: rest[i].cookie}
+		if e.Ino == 0 {
+			return List{}, 0, false
+		}
+		if !plus {
 			continue
 		}
 		n := l.UseLocked(e.Ino)
@@ -114,13 +141,4 @@ func LacksChanges(l *Table, entries []*metapb.DirEntry) bool {
 		n := l.Entry(dfs.Ino(e.Ino))
 		return n != nil && e.Attr != nil && (n.Queued > 0 || n.Attr.Change > e.Attr.Change)
 	})
-}
-
-// EntryFromProto converts an entry of a listing.
-func EntryFromProto(e *metapb.DirEntry) dfs.Entry {
-	entry := dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
-	if e.Attr != nil {
-		entry.Attr = rpc.AttrFromProto(e.Attr)
-	}
-	return entry
 }

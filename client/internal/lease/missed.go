@@ -21,7 +21,7 @@ const (
 //
 // +checklocks:l.Mu
 func (l *Table) KeepNames(n *Entry, serial uint64) bool {
-	if n.Leaf || !l.TakesTurns.Load() {
+	if n.Leaf || n.files != nil || !l.TakesTurns.Load() {
 		return false
 	}
 	if old := l.keptOf(n.Ino); old != nil && len(old.Names) > len(n.Names) {

@@ -87,7 +87,7 @@ func (l *Table) End(a SentChange, granted []*metapb.Lease) (alone RequestTime) {
 		}
 	}
 	if len(a.Names) > 1 { // a rename may have moved a folder whose name was not cached, and a listing names the parent
-		l.pages.dropBelow(a.Names[0].Parent, a.Names[1].Parent)
+		l.dropPagesBelow(a.Names[0].Parent, a.Names[1].Parent)
 	}
 	for _, g := range granted {
 		l.CacheLeaseLocked(a.at, g)

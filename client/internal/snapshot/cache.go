@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/queue"
@@ -17,13 +16,9 @@ import (
 	"dfs/rpc"
 )
 
-// Bounds of a Cache.
-const (
-	snapshotFileBytes = 512 // of memory for a file with its name
-	snapshotAskEvery  = time.Second
-)
+const snapshotAskEvery = time.Second
 
-// Cache has names, attributes and extents of the files of one snapshot, for a client that serves nothing else: see
+// Cache fills the table of leases with the files of one snapshot, for a client that serves nothing else: see
 // Serve. One lease covers all of them, so the leader keeps nothing for each file.
 //
 // It has no folders. Their permissions follow those of today, which change without a recall of that lease.
@@ -36,10 +31,7 @@ type Cache struct {
 	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
 
 	mu    sync.Mutex
-	lease uint64 // that covers the maps, as FS.NameLease names it
 	asked time.Time
-	names map[lease.NameIn]dfs.Ino // 0: the name is absent
-	files map[dfs.Ino]*File
 }
 
 // New returns a cache that serves no snapshot.
@@ -53,11 +45,8 @@ func (c *Cache) Serve(folder dfs.Ino) {
 	c.topSnapshot.Store(0)
 }
 
-// File never changes once it is cached.
-type File struct {
-	Attr    dfs.Attr
-	Extents data.Kept
-}
+// leased returns the number under which the table has the lease on the snapshot.
+func (c *Cache) leased() dfs.Ino { return dfs.SnapshotLease(c.topSnapshot.Load()) }
 
 // Serves reports whether an inode is in the one snapshot that the client serves.
 func (c *Cache) Serves(ino dfs.Ino) bool {
@@ -85,7 +74,7 @@ func (c *Cache) Lease(ino dfs.Ino) uint64 {
 	}
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	return l.UseLocked(dfs.SnapshotLease(c.topSnapshot.Load())).Name()
+	return l.UseLocked(c.leased()).Name()
 }
 
 // Begin comes before a request about an inode. It names the lease that covers the reply, and requests it if the client has none.
@@ -117,77 +106,26 @@ func (c *Cache) mayAsk() bool {
 
 // Put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
 func (c *Cache) Put(under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
-	if under == 0 || attr.IsDir() || c.Admit(&attr) != nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if under < c.lease {
-		return
-	}
-	if under > c.lease {
-		c.lease, c.names, c.files = under, map[lease.NameIn]dfs.Ino{}, map[dfs.Ino]*File{}
-	}
-	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(c.leases.Metadata.Load() / snapshotFileBytes)
-	for name, ino := range c.names {
-		if len(c.names) < most {
-			break
-		}
-		delete(c.names, name)
-		delete(c.files, ino)
-	}
-	for ino := range c.files {
-		if len(c.files) < most {
-			break
-		}
-		delete(c.files, ino)
-	}
-	if lease.Nameable(at.Name) {
-		c.names[at] = attr.Ino
-	}
-	if small := len(extents) > 0 && len(extents) <= lease.SmallExtents; small {
-		c.files[attr.Ino] = &File{Attr: attr}
-		c.files[attr.Ino].Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(extents))
-	} else if attr.Ino != 0 && c.files[attr.Ino] == nil {
-		c.files[attr.Ino] = &File{Attr: attr}
+	if under != 0 && !attr.IsDir() && c.Admit(&attr) == nil {
+		c.leases.CacheInSnapshot(c.leased(), under, at, attr, extents)
 	}
 }
 
 // File returns what is cached of an inode; nil: nothing is.
-func (c *Cache) File(ino dfs.Ino) *File {
-	lease := c.Lease(ino)
-	if lease == 0 {
+func (c *Cache) File(ino dfs.Ino) *lease.SnapshotFile {
+	if !c.Serves(ino) {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if lease != c.lease {
-		return nil
-	}
-	return c.files[ino]
-}
-
-// lookup returns the file of a name, or nil if the name is absent. known says whether that is cached.
-func (c *Cache) lookup(lease uint64, at lease.NameIn) (f *File, known bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ino, has := c.names[at]
-	f = c.files[ino]
-	return f, has && lease == c.lease && (ino == 0 || f != nil)
+	return c.leases.FileIn(c.leased(), ino)
 }
 
 // Drop forgets a file whose chunks are gone. The leader moves bytes without a recall.
-func (c *Cache) Drop(ino dfs.Ino) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.files, ino)
-}
+func (c *Cache) Drop(ino dfs.Ino) { c.leases.DropIn(c.leased(), ino) }
 
 // Lookup is Lookup in the one snapshot that the client serves.
 func (c *Cache) Lookup(ctx context.Context, cred dfs.Cred, at lease.NameIn) (dfs.Attr, error) {
 	lease := c.Begin(ctx, at.Parent)
-	if f, known := c.lookup(lease, at); known && f == nil {
+	if f, known := c.leases.LookupIn(c.leased(), at); known && f == nil {
 		return dfs.Attr{}, dfs.ENOENT
 	} else if known {
 		return f.Attr, nil

@@ -1,0 +1,96 @@
+package lease
+
+import (
+	"strconv"
+
+	"dfs"
+	"dfs/client/internal/data"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// One lease covers all files of a snapshot, so its entry has the names of all their folders. The files need no entries of their
+// own, because they never change.
+
+const snapshotFileBytes = 512 // of memory for a file with its name
+
+// SnapshotFile never changes once it is cached.
+type SnapshotFile struct {
+	Attr    dfs.Attr
+	Extents data.Kept
+}
+
+// inSnapshot returns the key in Entry.Names.
+func (at NameIn) inSnapshot() string {
+	return strconv.FormatUint(uint64(at.Parent), 32) + "/" + at.Name
+}
+
+// CacheInSnapshot caches a reply, if the lease on a snapshot still has the name that it had before the request. at is empty if the
+// reply is about no name, and attr is empty for an absent name.
+func (l *Table) CacheInSnapshot(snapshot dfs.Ino, under uint64, at NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.inodes[snapshot]
+	if under == 0 || n.Name() != under {
+		return
+	}
+	if n.files == nil {
+		n.files = map[dfs.Ino]*SnapshotFile{}
+	}
+	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
+	most := int(l.Metadata.Load() / snapshotFileBytes)
+	for name, ino := range n.Names {
+		if len(n.Names) < most {
+			break
+		}
+		l.dropName(n, name)
+		delete(n.files, ino)
+	}
+	for ino := range n.files {
+		if len(n.files) < most {
+			break
+		}
+		delete(n.files, ino)
+	}
+	if Nameable(at.Name) {
+		l.SetName(n, at.inSnapshot(), attr.Ino)
+	}
+	if small := len(extents) > 0 && len(extents) <= SmallExtents; small {
+		n.files[attr.Ino] = &SnapshotFile{Attr: attr}
+		n.files[attr.Ino].Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(extents))
+	} else if attr.Ino != 0 && n.files[attr.Ino] == nil {
+		n.files[attr.Ino] = &SnapshotFile{Attr: attr}
+	}
+}
+
+// FileIn returns what is cached of a file in a snapshot; nil: nothing is.
+func (l *Table) FileIn(snapshot, ino dfs.Ino) *SnapshotFile {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.UseLocked(snapshot); n.Name() != 0 && l.Valid() {
+		return n.files[ino]
+	}
+	return nil
+}
+
+// LookupIn returns the file of a name in a snapshot, or nil if the name is absent. known says whether that is cached.
+func (l *Table) LookupIn(snapshot dfs.Ino, at NameIn) (f *SnapshotFile, known bool) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.inodes[snapshot]
+	if n.Name() == 0 || !l.Valid() {
+		return nil, false
+	}
+	ino, has := n.Names[at.inSnapshot()]
+	f = n.files[ino]
+	return f, has && (ino == 0 || f != nil)
+}
+
+// DropIn forgets a file of a snapshot.
+func (l *Table) DropIn(snapshot, ino dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.inodes[snapshot]; n != nil {
+		delete(n.files, ino)
+	}
+}
