@@ -64,7 +64,9 @@ func (s *Striping) MayAsk() bool {
 		s.tries = 0
 	}
 	if s.uses, s.tries = 0, s.tries+1; s.tries > stripesTries {
-		s.tries, s.pause = stripesTries-1, time.Now().Add(stripesPause)
+		now := time.Now()
+		// All mounts must try again at the same moment: one that takes turns recalls the stripes of the others.
+		s.tries, s.pause = stripesTries-1, now.Add(now.Add(stripesPause).Round(stripesPause).Sub(now)) // still monotonic
 		return false
 	}
 	return true
