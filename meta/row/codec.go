@@ -43,14 +43,6 @@ func appendRanges(b []byte, list []Range) []byte {
 	return b
 }
 
-// DecodeMarker checks a value that has only a version.
-func DecodeMarker(_, _ []byte) (any, error) { return nil, nil }
-
-// DecodeAny is DecodeNumber for the table of kinds.
-func DecodeAny(what string) func(_, b []byte) (any, error) {
-	return func(_, b []byte) (any, error) { return DecodeNumber(what, b) }
-}
-
 // Marker is the value of rows whose key has all the information.
 var Marker = []byte{Version}
 
