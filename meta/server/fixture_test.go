@@ -8,11 +8,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/query"
+	"dfs/meta/row"
 	"dfs/meta/store"
 )
 
@@ -78,7 +80,12 @@ func raised(t *testing.T, s *Server) {
 		for _, p := range query.Check(r) {
 			t.Error(p)
 		}
-		return nil
+		return meta.NewView(r).EachRow(func(k, _ []byte) error {
+			if !slices.Contains(row.Kinds(meta.BaseLevel), k[0]) {
+				t.Errorf("the last version does not know the row %x", k)
+			}
+			return nil
+		})
 	}); err != nil {
 		t.Fatal(err)
 	}
