@@ -295,8 +295,14 @@ func TestErasureCodedFragmentsAreKeptApart(t *testing.T) {
 		_, err = s.Read(record.Piece{Chunk: r.Chunk, Fragment: uint32(i+1) % 6, Record: r.Offset, Len: 1}, nil)
 		wantErrno(t, err, dfs.ENOENT)
 	}
-	if got, err := code.Decode(l, len(data), have); err != nil || !bytes.Equal(got, data) {
-		t.Fatalf("decoded to something else: %v", err)
+	for _, lost := range []int{0, 2} {
+		var err error
+		if have[lost], err = code.Rebuild(l, have, lost); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !bytes.HasPrefix(bytes.Join(have, nil), data) {
+		t.Fatal("decoded to something else")
 	}
 }
 

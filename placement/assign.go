@@ -14,15 +14,6 @@ func Assign(servers []dfs.Server, l dfs.Layout, buckets uint32) [][]dfs.NodeID {
 	return NewRing(servers).Assign(l, buckets)
 }
 
-// Target returns one row of Assign. It costs as much as all rows, because the shares of the servers
-// depend on all groups.
-func Target(servers []dfs.Server, l dfs.Layout, bucket, buckets uint32) []dfs.NodeID {
-	if bucket >= buckets {
-		return nil
-	}
-	return Assign(servers, l, buckets)[bucket]
-}
-
 // Assign returns where all groups of a layout should live.
 func (r *Ring) Assign(l dfs.Layout, buckets uint32) [][]dfs.NodeID {
 	a := newAssignment(r, l, buckets)

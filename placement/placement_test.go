@@ -248,19 +248,13 @@ func TestOrderOfServersDoesNotMatter(t *testing.T) {
 	})
 }
 
-func TestTargetIsARowOfAssign(t *testing.T) {
+func TestOnlyServersThatAreUpOrDownTakeData(t *testing.T) {
 	servers := []dfs.Server{{ID: 1, State: dfs.ServerUp}, {ID: 2, State: dfs.ServerDown}, {ID: 3, State: dfs.ServerDrain}, {ID: 4, State: dfs.ServerGone}}
 	l := layout(t, "copies=3")
 	for b, row := range Assign(servers, l, 8) {
-		if got := Target(servers, l, uint32(b), 8); !slices.Equal(got, row) {
-			t.Errorf("bucket %d: %v, want %v", b, got, row)
-		}
 		if got := slices.Sorted(slices.Values(row)); !slices.Equal(got, []dfs.NodeID{0, 1, 2}) {
 			t.Errorf("bucket %d: %v: only servers that are up or down take data", b, row)
 		}
-	}
-	if Target(servers, l, 8, 8) != nil {
-		t.Error("a bucket that does not exist has a target")
 	}
 	for _, row := range Assign(nil, l, 2) {
 		if !slices.Equal(row, make([]dfs.NodeID, 3)) {

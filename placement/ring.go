@@ -8,7 +8,7 @@
 // the topology allows. After that, no server has more than a tenth above its share, as far as there is a
 // choice.
 //
-// Target says where a group should be. Next says what the leader should commit now. They differ while
+// Assign says where a group should be. Next says what the leader should commit now. They differ while
 // servers are away or data has not moved yet.
 package placement
 

@@ -72,50 +72,6 @@ func cut(l dfs.Layout, payload []byte) [][]byte {
 	return shards
 }
 
-// Decode returns the payload of recordLen bytes from any k fragments. nil stands for a missing fragment.
-// The caller has to check the pages first. The result may share memory with the fragments.
-func Decode(l dfs.Layout, recordLen int, fragments [][]byte) ([]byte, error) {
-	if !l.Valid() || len(fragments) != l.Width() || recordLen <= 0 || recordLen > dfs.RecordBytes {
-		return nil, fmt.Errorf("decode %d fragments of layout %04x to %d bytes: %w", len(fragments), uint16(l), recordLen, dfs.EINVAL)
-	}
-	s, have, lost := l.FragmentLen(recordLen), 0, false
-	for i, f := range fragments {
-		switch {
-		case f == nil:
-			lost = lost || i < l.Data()
-		case len(f) != s:
-			return nil, fmt.Errorf("fragment %d has %d bytes, want %d: %w", i, len(f), s, dfs.EINVAL)
-		default:
-			have++
-		}
-	}
-	if have < l.Data() {
-		return nil, fmt.Errorf("%d of %d fragments can be read, %s needs %d: %w", have, l.Width(), l, l.Data(), dfs.EIO)
-	}
-	if l.Data() == 1 {
-		for _, f := range fragments {
-			if f != nil {
-				return f, nil
-			}
-		}
-	}
-	shards := append(make([][]byte, 0, len(fragments)), fragments...)
-	if lost {
-		rs, err := codec(l)
-		if err != nil {
-			return nil, err
-		}
-		if err := rs.ReconstructData(shards); err != nil {
-			return nil, fmt.Errorf("decode %s: %w", l, err)
-		}
-	}
-	out := make([]byte, 0, recordLen)
-	for _, f := range shards[:l.Data()] {
-		out = append(out, f[:min(len(f), recordLen-len(out))]...)
-	}
-	return out, nil
-}
-
 // Rebuild returns fragment want of a record from the others. nil stands for a missing fragment.
 func Rebuild(l dfs.Layout, fragments [][]byte, want int) ([]byte, error) {
 	if !l.Valid() || len(fragments) != l.Width() || want < 0 || want >= l.Width() {

@@ -54,7 +54,7 @@ func TestEverySubsetOfLossesDecodes(t *testing.T) {
 						have[i] = f.Data
 					}
 				}
-				got, err := code.Decode(l, n, have)
+				got, err := decode(l, n, have)
 				if bits.OnesCount(uint(lost)) > l.Parity() {
 					if err == nil {
 						t.Fatalf("%s: decoded with fragments %b lost", l, lost)
@@ -134,9 +134,9 @@ func TestBadArgumentsAreRefused(t *testing.T) {
 		"no layout":     second(code.Encode(0, payload(1))),
 		"no payload":    second(code.Encode(l, nil)),
 		"huge payload":  second(code.Encode(l, make([]byte, dfs.RecordBytes+1))),
-		"few fragments": second(code.Decode(l, 4, [][]byte{{1, 2}})),
-		"wrong length":  second(code.Decode(l, 4, [][]byte{{1}, {1, 2}, nil})),
-		"no length":     second(code.Decode(l, 0, make([][]byte, 3))),
+		"few fragments": second(code.Rebuild(l, [][]byte{{1, 2}}, 0)),
+		"wrong length":  second(code.Rebuild(l, [][]byte{nil, {1}, {1, 2}}, 0)),
+		"no length":     second(code.Rebuild(l, [][]byte{nil, {}, {}}, 0)),
 		"no fragment":   second(code.Rebuild(l, make([][]byte, 3), 3)),
 		"nothing left":  second(code.Rebuild(l, make([][]byte, 3), 0)),
 	} {
@@ -160,4 +160,17 @@ func BenchmarkEncode(b *testing.B) {
 			}
 		})
 	}
+}
+
+// decode joins the data fragments, and rebuilds those that are nil.
+func decode(l dfs.Layout, recordLen int, fragments [][]byte) (payload []byte, err error) {
+	for i, f := range fragments[:l.Data()] {
+		if f == nil {
+			if f, err = code.Rebuild(l, fragments, i); err != nil {
+				return nil, err
+			}
+		}
+		payload = append(payload, f...)
+	}
+	return payload[:recordLen], nil
 }
