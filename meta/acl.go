@@ -31,11 +31,7 @@ func (v View) ACLBytes(in *row.Inode, name string) ([]byte, error) {
 	if in.Flags&aclFlag(name) == 0 {
 		return nil, nil
 	}
-	b, err := v.Rows.Get(row.XattrKey(in.Ino, name))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeXattr(b)
+	return readRow(v, row.XattrKey(in.Ino, name), row.DecodeXattr)
 }
 
 // inheritACL gives a new inode what the default ACL of its folder says, as Linux's posix_acl_create does. Without

@@ -10,11 +10,7 @@ import (
 
 // AreaRow returns the row of a subvolume; nil if the folder is none.
 func (v View) AreaRow(folder dfs.Ino) (*row.Area, error) {
-	b, err := v.Rows.Get(row.Key1(row.KindArea, uint64(folder)))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeArea(b)
+	return readRow(v, row.Key1(row.KindArea, uint64(folder)), row.DecodeArea)
 }
 
 // PutArea makes a folder an area, or numbers inodes in it. It skips names that lead to another inode by now, and inodes

@@ -33,11 +33,7 @@ const (
 )
 
 func (v View) band(area dfs.Ino) (row.Band, error) {
-	b, err := v.Rows.Get(row.AreaKey(row.TableBand, uint64(area)))
-	if err != nil || b == nil {
-		return row.Band{}, err
-	}
-	return row.DecodeBand(b)
+	return readRow(v, row.AreaKey(row.TableBand, uint64(area)), row.DecodeBand)
 }
 
 func (tx *tx) putBand(area dfs.Ino, b row.Band) error {
@@ -119,11 +115,7 @@ func (tx *tx) takeSlot(s *Snapshot) error {
 
 // ownInSlot is InSlot for the snapshots of an area.
 func (v View) ownInSlot(area dfs.Ino, slot dfs.Slot) (Snapshot, error) {
-	b, err := v.Rows.Get(row.AreaKey(row.TableSnapshot, uint64(area), uint64(slot)))
-	if err != nil || b == nil {
-		return Snapshot{}, err
-	}
-	return row.DecodeSnapshot(b)
+	return readRow(v, row.AreaKey(row.TableSnapshot, uint64(area), uint64(slot)), row.DecodeSnapshot)
 }
 
 // AboveInSlot is InSlot for the snapshots of an area and of those above it.
@@ -136,11 +128,7 @@ func (v View) AboveInSlot(area dfs.Ino, slot dfs.Slot) (s Snapshot, err error) {
 }
 
 func (v View) numbered(number uint64) (row.Numbered, error) {
-	b, err := v.Rows.Get(row.AreaKey(row.TableNumber, number))
-	if err != nil || b == nil {
-		return row.Numbered{}, err
-	}
-	return row.DecodeNumbered(b)
+	return readRow(v, row.AreaKey(row.TableNumber, number), row.DecodeNumbered)
 }
 
 // AreaSnapshot reads the snapshot of an area by its number, also a removed one. Its number is 0 when there is none.

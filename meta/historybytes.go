@@ -55,11 +55,7 @@ func (v View) HistoryBytes(area dfs.Ino) (uint64, error) {
 		err = cmp.Or(err, v.tallies(func(_ dfs.SessionID, t *row.Tally) { c.Old += t.Old }))
 		return uint64(c.Old), err
 	}
-	b, err := v.Rows.Get(row.Key1(row.KindHistoryBytes, uint64(area)))
-	if err != nil || b == nil {
-		return 0, err
-	}
-	return row.DecodeNumber("history", b)
+	return readNumber(v, row.Key1(row.KindHistoryBytes, uint64(area)), "history")
 }
 
 // Histories is HistoryBytes for all areas that have some.

@@ -172,11 +172,7 @@ func (v View) locks(ino dfs.Ino, fn func(dfs.SessionID, dfs.Locks) error) error 
 
 // locksOf returns the locks that one session has of a file.
 func (v View) locksOf(ino dfs.Ino, session dfs.SessionID) (dfs.Locks, error) {
-	b, err := v.Rows.Get(row.Key2(row.KindLock, uint64(ino), uint64(session)))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeLocks(b)
+	return readRow(v, row.Key2(row.KindLock, uint64(ino), uint64(session)), row.DecodeLocks)
 }
 
 // Conflicts lists the locks that conflict with one that a session wants.

@@ -23,11 +23,7 @@ type Memo struct {
 }
 
 func (v View) features() (row.Features, error) {
-	b, err := v.Rows.Get(row.Key0(row.KindFeatures))
-	if err != nil || b == nil {
-		return row.Features{}, err
-	}
-	return row.DecodeFeatures(b)
+	return readRow(v, row.Key0(row.KindFeatures), row.DecodeFeatures)
 }
 
 // Rules returns what the cluster has begun to use.

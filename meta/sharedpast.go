@@ -13,11 +13,7 @@ import (
 
 // borders counts the borders that existing folders have got. It orders them with the entries of the trash, without a clock.
 func (v View) borders() (uint64, error) {
-	b, err := v.Rows.Get(row.AreaKey(row.TableBorders, 0))
-	if err != nil || b == nil {
-		return 0, err
-	}
-	return row.DecodeNumber("borders", b)
+	return readNumber(v, row.AreaKey(row.TableBorders, 0), "borders")
 }
 
 // beginPast dates a border that is complete. Nothing crosses it from now on.

@@ -24,11 +24,7 @@ func (tx *tx) putSnapshot(s *Snapshot) error { return tx.t.Set(s.Key(), s.Encode
 
 // InSlot reads the snapshot of the whole file system in a slot, also a removed one. Its number is 0 when there is none.
 func (v View) InSlot(slot dfs.Slot) (Snapshot, error) {
-	b, err := v.Rows.Get(row.Key1(row.KindSnapshot, uint64(slot)))
-	if err != nil || b == nil {
-		return Snapshot{}, err
-	}
-	return row.DecodeSnapshot(b)
+	return readRow(v, row.Key1(row.KindSnapshot, uint64(slot)), row.DecodeSnapshot)
 }
 
 // Snapshot returns the snapshot with a number; ESTALE when there is none.

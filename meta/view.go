@@ -249,11 +249,7 @@ func (v View) Layouts() ([]dfs.Layout, error) {
 
 // GroupChunks returns the number of chunk records in a placement group.
 func (v View) GroupChunks(pg dfs.PG) (uint64, error) {
-	b, err := v.Rows.Get(row.Key1(row.KindGroup, uint64(pg)))
-	if err != nil || b == nil {
-		return 0, err
-	}
-	return row.DecodeNumber("group", b)
+	return readNumber(v, row.Key1(row.KindGroup, uint64(pg)), "group")
 }
 
 // FilledGroups returns the placement groups that have chunk records. During a split it also has some of the next ones.
@@ -569,46 +565,26 @@ func (v View) ExistingInode(ino dfs.Ino) (*row.Inode, error) {
 }
 
 func (v View) chunk(id dfs.ChunkID) (*row.ChunkState, error) {
-	b, err := v.Rows.Get(row.Key1(row.KindChunk, uint64(id)))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeChunk(b)
+	return readRow(v, row.Key1(row.KindChunk, uint64(id)), row.DecodeChunk)
 }
 
 func (v View) tally(id dfs.SessionID) (*row.Tally, error) {
 	var buf [9]byte
-	b, err := v.Rows.Get(row.AppendKey1(buf[:0], row.KindTally, uint64(id)))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeTally(b)
+	return readRow(v, row.AppendKey1(buf[:0], row.KindTally, uint64(id)), row.DecodeTally)
 }
 
 // CountersRow returns the global counters, without the tallies of open sessions.
 func (v View) CountersRow() (row.Counters, error) {
-	b, err := v.Rows.Get(row.Key0(row.KindCounters))
-	if err != nil || b == nil {
-		return row.Counters{}, err
-	}
-	return row.DecodeCounters(b)
+	return readRow(v, row.Key0(row.KindCounters), row.DecodeCounters)
 }
 
 // ClusterRow returns the row of the cluster.
 func (v View) ClusterRow() (row.Cluster, error) {
-	b, err := v.Rows.Get(row.Key0(row.KindCluster))
-	if err != nil || b == nil {
-		return row.Cluster{}, err
-	}
-	return row.DecodeCluster(b)
+	return readRow(v, row.Key0(row.KindCluster), row.DecodeCluster)
 }
 
 func (v View) home(pg dfs.PG) ([]row.Position, error) {
-	b, err := v.Rows.Get(row.Key1(row.KindHome, uint64(pg)))
-	if err != nil || b == nil {
-		return nil, err
-	}
-	return row.DecodeHome(b)
+	return readRow(v, row.Key1(row.KindHome, uint64(pg)), row.DecodeHome)
 }
 
 // acting returns the home of a placement group, and by position the servers that act now: dfs.ClusterMap.Derive for
@@ -643,4 +619,18 @@ func (v View) acting(pg dfs.PG) (home []row.Position, acting []dfs.NodeID, err e
 // EachRow calls fn for all rows in order, until fn fails. It serves to compare two tables.
 func (v View) EachRow(fn func(k, row []byte) error) error {
 	return v.Rows.Scan([]byte{0}, []byte{0xff}, func(k, row []byte) (bool, error) { return true, fn(k, row) })
+}
+
+// readRow decodes the row of a key. An absent row gives the zero value.
+func readRow[T any](v View, key []byte, decode func([]byte) (T, error)) (zero T, _ error) {
+	b, err := v.Rows.Get(key)
+	if err != nil || b == nil {
+		return zero, err
+	}
+	return decode(b)
+}
+
+// readNumber is readRow for a row of one number.
+func readNumber(v View, key []byte, what string) (uint64, error) {
+	return readRow(v, key, func(b []byte) (uint64, error) { return row.DecodeNumber(what, b) })
 }
