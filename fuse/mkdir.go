@@ -11,14 +11,7 @@ import (
 func (fs *fileSystem) Mkdir(cancel <-chan struct{}, input *gofuse.MkdirIn, name string, out *gofuse.EntryOut) (status gofuse.Status) {
 	r := fs.begin(opMkdir, cancel, &input.InHeader)
 	defer r.end(&status)
-	r.facts.Name = name
-	lease := fs.client.NameLease(fs.ino(input.NodeId))
-	attr, err := r.makeOnce(unix.S_IFDIR, func() (dfs.Attr, error) {
+	return r.makeEntry(input.NodeId, name, unix.S_IFDIR, out, func() (dfs.Attr, error) {
 		return fs.client.Mkdir(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode)
 	})
-	if err = fs.durable(r, err); err != nil {
-		return r.status(err)
-	}
-	fs.fillMade(out, input.NodeId, name, &attr, lease)
-	return gofuse.OK
 }

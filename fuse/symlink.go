@@ -11,14 +11,7 @@ import (
 func (fs *fileSystem) Symlink(cancel <-chan struct{}, header *gofuse.InHeader, target, name string, out *gofuse.EntryOut) (status gofuse.Status) {
 	r := fs.begin(opSymlink, cancel, header)
 	defer r.end(&status)
-	r.facts.Name = name
-	lease := fs.client.NameLease(fs.ino(header.NodeId))
-	attr, err := r.makeOnce(unix.S_IFLNK, func() (dfs.Attr, error) {
+	return r.makeEntry(header.NodeId, name, unix.S_IFLNK, out, func() (dfs.Attr, error) {
 		return fs.client.Symlink(r, fs.cred(header), fs.ino(header.NodeId), name, target)
 	})
-	if err = fs.durable(r, err); err != nil {
-		return r.status(err)
-	}
-	fs.fillMade(out, header.NodeId, name, &attr, lease)
-	return gofuse.OK
 }
