@@ -7,7 +7,7 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
-	"dfs/client/internal/life"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -59,7 +59,7 @@ func trimPageLeases(fs *FS) (back []*metapb.Returned) {
 func (f *File) KeepPages(ctx context.Context) bool {
 	in := f.in
 	for end, asked := time.Now().Add(keptWait), 0; in.pagesAwaitLease() && time.Now().Before(end); asked++ {
-		if asked > 0 && life.Pause(ctx, coverPause) != nil {
+		if asked > 0 && wait.Pause(ctx, coverPause) != nil {
 			break
 		}
 		if _, err := in.fs.GetAttr(ctx, in.ino); err != nil {

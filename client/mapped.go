@@ -10,10 +10,10 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/life"
 	"dfs/client/internal/quota"
 	"dfs/client/journal"
 	"dfs/internal/access"
+	"dfs/internal/wait"
 )
 
 // WriteMapped writes what a program has stored in a mapping. The kernel sends whole pages, through
@@ -78,7 +78,7 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *quot
 			l.Unpin(n, nil)
 			return f.writeUnder(bounded, n, p, off, found)
 		}
-		if err := life.Pause(bounded, time.Millisecond); err != nil {
+		if err := wait.Pause(bounded, time.Millisecond); err != nil {
 			return 0, err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
-	"dfs/client/internal/life"
+	"dfs/internal/wait"
 )
 
 // How a read asks for a lease.
@@ -46,7 +46,7 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 		}
 		l.Mu.Unlock()
 		if asked > 0 {
-			if err := life.Pause(ctx, min(coverPause, time.Duration(asked)*coverQuickly)); err != nil {
+			if err := wait.Pause(ctx, min(coverPause, time.Duration(asked)*coverQuickly)); err != nil {
 				return false, err
 			}
 		}

@@ -6,8 +6,8 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/life"
 	"dfs/client/internal/queue"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -60,7 +60,7 @@ func (fs *FS) pin(ctx context.Context, in *inode) (*lease.Entry, error) {
 				return n, err
 			}
 		}
-		if err := life.Pause(ctx, time.Millisecond); err != nil {
+		if err := wait.Pause(ctx, time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

@@ -9,9 +9,9 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
-	"dfs/client/internal/life"
 	"dfs/client/internal/session"
 	"dfs/internal/activity"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -130,7 +130,7 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 			return nil
 		}
 		fs.link.BeatNow()
-		if err := life.Pause(ctx, confirmPoll); err != nil {
+		if err := wait.Pause(ctx, confirmPoll); err != nil {
 			return err
 		}
 	}

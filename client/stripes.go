@@ -6,7 +6,7 @@ import (
 
 	"dfs/client/internal/data"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/life"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -95,7 +95,7 @@ func (in *inode) pinStripes(ctx context.Context, s data.Span) (*lease.Entry, err
 		if !keeps {
 			return nil, nil
 		}
-		if err := life.Pause(ctx, time.Millisecond); err != nil {
+		if err := wait.Pause(ctx, time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

@@ -11,8 +11,8 @@ import (
 
 	"dfs"
 	"dfs/client/internal/estate"
-	"dfs/client/internal/life"
 	"dfs/client/internal/session"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -131,12 +131,12 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 	defer cancel()
 	for {
 		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.link.ID()}
-		wait := time.Duration(until - fs.cfg.Clock())
-		if wait <= 0 {
+		left := time.Duration(until - fs.cfg.Clock())
+		if left <= 0 {
 			return fs.EndSession(ctx, id)
 		}
 		if !fs.leases.Valid() || !fs.kernel.KeepsNamed.Load() {
-			if err := life.Pause(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
+			if err := wait.Pause(ctx, min(left, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
 				return err
 			}
 			continue
@@ -145,7 +145,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 		if err != nil || !reply.NoHeir {
 			return err
 		}
-		if err := life.Pause(ctx, min(wait, takeOverPoll)); err != nil {
+		if err := wait.Pause(ctx, min(left, takeOverPoll)); err != nil {
 			return err
 		}
 	}

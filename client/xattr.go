@@ -7,8 +7,8 @@ import (
 
 	"dfs"
 	"dfs/client/internal/lease"
-	"dfs/client/internal/life"
 	"dfs/client/internal/queue"
+	"dfs/internal/wait"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -41,7 +41,7 @@ func (fs *FS) GetXattrKept(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name
 		if _, aerr := fs.GetAttr(ctx, ino); aerr != nil {
 			break
 		}
-		if !fs.leases.Leased(ino) && life.Pause(ctx, keptPause) != nil {
+		if !fs.leases.Leased(ino) && wait.Pause(ctx, keptPause) != nil {
 			break
 		}
 	}

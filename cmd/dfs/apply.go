@@ -17,6 +17,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -172,11 +173,7 @@ func (g *global) policyApply(cmd *cobra.Command, path string, fromRoot bool, whe
 		}
 		req.Layout = uint32(l)
 	}
-	var reply *adminpb.StartJobReply
-	err := g.Admin(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.StartJob(ctx, req)
-		return err
-	})
+	reply, err := command.Call(cmd.Context(), g.Admin, path, adminpb.AdminClient.StartJob, req)
 	if err != nil {
 		return err
 	}
@@ -229,7 +226,7 @@ func (g *global) awaitJob(cmd *cobra.Command, path string, v *applyView) error {
 				fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s to go, time left %s: %s\n", x.State, left, end, x.Text)
 			}
 		}
-		_ = sleep(ctx, jobPoll) // the loop checks ctx
+		wait.For(ctx, jobPoll) // the loop checks ctx
 	}
 }
 

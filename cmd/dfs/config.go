@@ -1,13 +1,13 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/proto/adminpb"
@@ -74,10 +74,7 @@ func newConfigSet(g *global) *cobra.Command {
 					value = plain // otherwise the masters answer, because newer ones may accept it
 				}
 			}
-			err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-				_, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value})
-				return err
-			})
+			_, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.SetConfig, &adminpb.SetConfigRequest{Name: name, Value: value})
 			if err == nil && name == "placement-groups" {
 				fmt.Fprintln(cmd.ErrOrStderr(), "placement groups only double, and a lower number merges none: 'dfs status' shows how many there are")
 			}

@@ -101,11 +101,7 @@ or writes depend on that part.`,
 }
 
 func (g *global) callDrill(ctx context.Context, req *adminpb.DrillRequest) ([]string, error) {
-	var reply *adminpb.DrillReply
-	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Drill(ctx, req)
-		return err
-	})
+	reply, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Drill, req)
 	if status.Code(err) == codes.FailedPrecondition {
 		return nil, cli.Refusedf("%s", status.Convert(err).Message())
 	}
@@ -113,7 +109,7 @@ func (g *global) callDrill(ctx context.Context, req *adminpb.DrillRequest) ([]st
 }
 
 // drill takes the part away, with a probe beside it.
-func (g *global) drill(cmd *cobra.Command, req *adminpb.DrillRequest, wait time.Duration) error {
+func (g *global) drill(cmd *cobra.Command, req *adminpb.DrillRequest, patience time.Duration) error {
 	ctx := cmd.Context()
 	p, err := g.startProbe(ctx)
 	if err != nil {
@@ -123,12 +119,12 @@ func (g *global) drill(cmd *cobra.Command, req *adminpb.DrillRequest, wait time.
 	if view.Gone, err = g.callDrill(ctx, req); err == nil {
 		began := time.Now()
 		fmt.Fprintf(cmd.ErrOrStderr(), "away: %v\n", view.Gone)
-		err = sleep(ctx, time.Duration(req.Nanos))
+		err = wait.Pause(ctx, time.Duration(req.Nanos))
 		view.Away = time.Since(began).Seconds()
 	}
 	if err == nil {
 		began := time.Now()
-		view.Repaired, err = g.awaitWhole(ctx, wait)
+		view.Repaired, err = g.awaitWhole(ctx, patience)
 		view.Repair = time.Since(began).Seconds()
 	}
 	var perr error
@@ -145,19 +141,14 @@ func (g *global) drill(cmd *cobra.Command, req *adminpb.DrillRequest, wait time.
 	return nil
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	wait.For(ctx, d)
-	return ctx.Err()
-}
-
 // awaitWhole waits until all servers are back and no chunk lacks a copy.
-func (g *global) awaitWhole(ctx context.Context, wait time.Duration) (bool, error) {
-	for over := time.Now().Add(wait); time.Now().Before(over); {
+func (g *global) awaitWhole(ctx context.Context, most time.Duration) (bool, error) {
+	for over := time.Now().Add(most); time.Now().Before(over); {
 		st, err := g.fetchStatus(ctx)
 		if err == nil && st.Repair.Chunks == 0 && st.Repair.Epoch == st.Epoch && allBack(&st) {
 			return true, nil
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := wait.Pause(ctx, time.Second); err != nil {
 			return false, err
 		}
 	}
@@ -263,7 +254,7 @@ func (p *probe) loop(ctx context.Context, v *probeView, do func(ctx context.Cont
 				v.Error = err.Error()
 			}
 		}
-		if sleep(ctx, probeEvery) != nil {
+		if wait.Pause(ctx, probeEvery) != nil {
 			return
 		}
 	}

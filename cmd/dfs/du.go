@@ -103,10 +103,7 @@ func (g *global) usage(ctx context.Context, path string, fromRoot bool, depth ui
 		reply := &adminpb.UsageReply{}
 		if req.Skip = uint32(len(lines)); fromRoot {
 			req.Path = []byte(path)
-			err = g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-				reply, err = c.Usage(ctx, req)
-				return err
-			})
+			reply, err = command.Call(ctx, g.Admin, "", adminpb.AdminClient.Usage, req)
 		} else {
 			err = command.ByMount(path, g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Usage{Usage: req}}, reply))
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -94,10 +93,7 @@ func (g *global) mute(cmd *cobra.Command, code string, lasts time.Duration, resu
 	if err != nil {
 		return err
 	}
-	err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-		_, err := c.Mute(ctx, &adminpb.MuteRequest{Code: v.Code, Seconds: int64(lasts / time.Second)})
-		return err
-	})
+	_, err = command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Mute, &adminpb.MuteRequest{Code: v.Code, Seconds: int64(lasts / time.Second)})
 	if err == nil {
 		fmt.Fprintln(cmd.OutOrStdout(), v.Code, result)
 	}

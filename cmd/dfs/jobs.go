@@ -12,6 +12,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
+	"dfs/internal/wait"
 	"dfs/proto/adminpb"
 )
 
@@ -63,7 +64,7 @@ A user without a certificate sees only that user's own clones and removals.`,
 				if err := g.jobs(cmd, mount); err != nil {
 					fmt.Fprintln(cmd.OutOrStdout(), err)
 				}
-				if sleep(cmd.Context(), 2*time.Second) != nil {
+				if wait.Pause(cmd.Context(), 2*time.Second) != nil {
 					return nil
 				}
 			}
@@ -111,11 +112,7 @@ setting that controls it.`,
 
 // fetchJobs lists the jobs. path may be on a mount of the cluster.
 func (g *global) fetchJobs(ctx context.Context, path string) ([]*adminpb.Job, error) {
-	var reply *adminpb.JobsReply
-	err := g.Admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Jobs(ctx, &adminpb.JobsRequest{})
-		return err
-	})
+	reply, err := command.Call(ctx, g.Admin, path, adminpb.AdminClient.Jobs, &adminpb.JobsRequest{})
 	return reply.GetJobs(), err
 }
 

@@ -62,11 +62,7 @@ keep the file's locks to itself. They are not in this list.`,
 			view := locksView{Schema: "dfs.locks/v1", Locks: []lockView{}}
 			t := command.Table{Columns: []string{"WHAT", "KIND", "TYPE", "BYTES", "HOST", "PID", "TOKEN", "SESSION", "MOUNTPOINT"}, Narrow: 7}
 			for after, more := uint64(0), true; more; {
-				var reply *adminpb.LocksReply
-				err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-					reply, err = c.Locks(ctx, &adminpb.LocksRequest{After: after})
-					return err
-				})
+				reply, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Locks, &adminpb.LocksRequest{After: after})
 				if err != nil {
 					return err
 				}

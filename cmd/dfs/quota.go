@@ -233,10 +233,7 @@ count there: those of the folders above, of the user, and of the user's groups.`
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			reply := &adminpb.QuotasReply{}
 			if len(args) == 0 {
-				err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-					reply, err = c.Quotas(ctx, &adminpb.QuotasRequest{})
-					return err
-				})
+				reply, err = command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})
 			}
 			if _, notHere := command.MountOf("."); len(args) > 0 || command.NotAllowed(err) && notHere == nil {
 				path, question := append(args, ".")[0], &adminpb.Question{About: &adminpb.Question_Quotas{Quotas: &adminpb.QuotasRequest{}}}

@@ -14,6 +14,7 @@ import (
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/wait"
 	"dfs/proto/adminpb"
 )
 
@@ -95,7 +96,7 @@ func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 			last = text
 		}
-		if err := sleep(cmd.Context(), 2*time.Second); err != nil {
+		if err := wait.Pause(cmd.Context(), 2*time.Second); err != nil {
 			return err
 		}
 	}
@@ -241,10 +242,7 @@ you set stays; 0 goes back to the default. Data moves at once.`,
 
 // setServer changes a server. A refusal for safety has its own exit code.
 func (g *global) setServer(ctx context.Context, req *adminpb.SetServerRequest) error {
-	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-		_, err := c.SetServer(ctx, req)
-		return err
-	})
+	_, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.SetServer, req)
 	if status.Code(err) == codes.FailedPrecondition {
 		return cli.Refusedf("%s", status.Convert(err).Message())
 	}

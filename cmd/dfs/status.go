@@ -224,11 +224,7 @@ func (g *global) watchStatus(cmd *cobra.Command) error {
 }
 
 func (g *global) fetchStatus(ctx context.Context) (statusView, error) {
-	var reply *adminpb.StatusReply
-	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Status(ctx, &adminpb.StatusRequest{})
-		return err
-	})
+	reply, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{})
 	if err != nil {
 		return statusView{}, err
 	}

@@ -20,6 +20,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 )
@@ -329,7 +330,7 @@ func jobEnded(j *adminpb.Job) bool {
 func (o *treeOrder) await(j *adminpb.Job, enough func(*adminpb.Job) bool) (*adminpb.Job, error) {
 	ctx, began, reported := o.cmd.Context(), time.Now(), time.Now()
 	for !jobEnded(j) && !enough(j) {
-		_ = sleep(ctx, min(jobPoll, 5*time.Millisecond+time.Since(began)/20)) // the switch checks ctx
+		wait.For(ctx, min(jobPoll, 5*time.Millisecond+time.Since(began)/20)) // the switch checks ctx
 		var list []*adminpb.Job
 		var err error
 		if o.fromRoot {

@@ -222,7 +222,8 @@ func (v *volume) inherit() {
 	defer tried()
 	var vacant vacancy
 	defer vacant.end()
-	for pause, admitted := retryMin, time.Now(); ; pause = min(2*pause, retryMax) {
+	admitted := time.Now()
+	for pause := range wait.Backoff(retryMin, retryMax) {
 		vacant.begin(v)
 		err := v.takeOver(v.ctx, func() {
 			vacant.end()

@@ -13,6 +13,14 @@ func For(ctx context.Context, d time.Duration) bool {
 	return Kick(nil).Wait(ctx, d)
 }
 
+// Pause waits for d, or until ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
+	if !For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
 // Backoff yields the pauses between attempts for ever: first, and then twice as long each time, up to most.
 func Backoff(first, most time.Duration) iter.Seq[time.Duration] {
 	return func(yield func(time.Duration) bool) {

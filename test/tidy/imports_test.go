@@ -99,7 +99,7 @@ var table = []row{
 	{"client/internal/lease", ". client/internal/data client/internal/life client/journal internal/access internal/activity internal/wait proto/metapb rpc internal/order"},
 	{"client/internal/queue", ". client/internal/lease client/internal/life client/internal/session client/journal internal/activity internal/receipt internal/wait proto/metapb rpc"},
 	{"client/internal/locks", ". client/internal/lease client/internal/life client/internal/queue client/internal/session client/journal internal/activity internal/wait proto/metapb rpc"},
-	{"client/internal/quota", ". client/internal/lease client/internal/life client/internal/session proto/metapb rpc"},
+	{"client/internal/quota", ". internal/wait client/internal/lease client/internal/life client/internal/session proto/metapb rpc"},
 	{"client/internal/kernel", ". client/internal/data client/internal/lease client/internal/life internal/activity proto/metapb"},
 	{"client/internal/predict", ". internal/heuristic client/internal/data proto/metapb"},
 	{"client/internal/snapshot", ". client/internal/data client/internal/lease client/internal/predict client/internal/queue client/internal/session proto/metapb rpc"},

@@ -35,11 +35,3 @@ func (lf *Life) Sleep(d time.Duration) { wait.For(lf.Ctx, d) }
 func (lf *Life) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	return wait.Bound(ctx, lf.OpTimeout)
 }
-
-// Pause waits for d, or until ctx ends.
-func Pause(ctx context.Context, d time.Duration) error {
-	if !wait.For(ctx, d) {
-		return context.Cause(ctx)
-	}
-	return nil
-}

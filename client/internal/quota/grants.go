@@ -8,6 +8,7 @@ import (
 	"dfs/client/internal/lease"
 	"dfs/client/internal/life"
 	"dfs/client/internal/session"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -142,7 +143,7 @@ func (g *Grants) AskGrant(ctx context.Context, account dfs.Account, need dfs.Use
 	defer l.Mu.Unlock()
 	if l.Round != round || reply.Number < g.number || !l.OfTerm(reply.Number) {
 		l.Mu.Unlock()
-		err := life.Pause(ctx, time.Millisecond)
+		err := wait.Pause(ctx, time.Millisecond)
 		l.Mu.Lock()
 		return Granted{All: got != dfs.Use{}}, err
 	}

@@ -31,11 +31,7 @@ func (g *Env) FetchConfig(ctx context.Context, name string) (configView, error) 
 // FetchConfigAt asks the cluster that a path on a mount leads to.
 func (g *Env) FetchConfigAt(ctx context.Context, path, name string) (v configView, err error) {
 	v.Schema = "dfs.config/v1"
-	var reply *adminpb.ConfigReply
-	err = g.Admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Config(ctx, &adminpb.ConfigRequest{})
-		return err
-	})
+	reply, err := Call(ctx, g.Admin, path, adminpb.AdminClient.Config, &adminpb.ConfigRequest{})
 	if s := dfs.FindSetting(name); s != nil {
 		name = s.Name
 	}

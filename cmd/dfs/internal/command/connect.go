@@ -94,6 +94,16 @@ func (g *Env) Addresses(ctx context.Context, path string) ([]string, error) {
 	return addrs, g.checkMount(ctx, addrs)
 }
 
+// Call sends one request by way of Env.Admin or Env.AdminStream.
+func Call[Client, Request, Reply any](ctx context.Context, via func(context.Context, string, func(context.Context, Client) error) error, path string,
+	method func(Client, context.Context, Request, ...grpc.CallOption) (Reply, error), req Request) (reply Reply, err error) {
+	err = via(ctx, path, func(ctx context.Context, c Client) (err error) {
+		reply, err = method(c, ctx, req)
+		return err
+	})
+	return reply, err
+}
+
 // Connect returns a client with the admin's certificate, if the cluster has certificates.
 func (g *Env) Connect(addrs []string) *adminclient.Client {
 	cfg := adminclient.Config{Masters: addrs, Token: g.Token, Keys: g.Keys, Timeout: g.Timeout, MasterDirs: setup.MasterDirs()}

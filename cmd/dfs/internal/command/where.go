@@ -31,11 +31,7 @@ func (g *Env) AskWhere(ctx context.Context, path string, fromRoot bool, off uint
 	if err != nil {
 		return nil, err
 	}
-	var reply *adminpb.WhereReply
-	err = g.Admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Where(ctx, &adminpb.WhereRequest{Path: t.Path, Ino: uint64(t.Ino), Off: off, Limit: limit})
-		return err
-	})
+	reply, err := Call(ctx, g.Admin, path, adminpb.AdminClient.Where, &adminpb.WhereRequest{Path: t.Path, Ino: uint64(t.Ino), Off: off, Limit: limit})
 	switch {
 	case NotAllowed(err) && !errors.Is(byMount, ErrNotByMount):
 		return nil, byMount

@@ -55,11 +55,7 @@ func newSnapshotUsage(g *verbs) *cobra.Command {
 own line if it has a quota, a limit of history, or snapshots of its own.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var reply *adminpb.HistoryReply
-			err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-				reply, err = c.History(ctx, &adminpb.HistoryRequest{})
-				return err
-			})
+			reply, err := command.Call(cmd.Context(), g.AdminStream, "", adminpb.AdminClient.History, &adminpb.HistoryRequest{})
 			if err != nil {
 				return err
 			}
@@ -110,10 +106,7 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 			if req.Target, err = g.namedFolder(ctx, args[0], fromRoot); err != nil {
 				return err
 			}
-			err = g.AdminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-				_, err := c.LimitHistory(ctx, req)
-				return err
-			})
+			_, err = command.Call(ctx, g.AdminStream, "", adminpb.AdminClient.LimitHistory, req)
 			if err != nil {
 				return err
 			}
@@ -145,10 +138,7 @@ from 'dfs free-space'. WHEN is its name, or a time.`,
 			if err != nil {
 				return err
 			}
-			err = g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-				_, err := c.HoldSnapshot(ctx, &adminpb.HoldSnapshotRequest{Number: s.Number, Release: release})
-				return err
-			})
+			_, err = command.Call(cmd.Context(), g.AdminStream, "", adminpb.AdminClient.HoldSnapshot, &adminpb.HoldSnapshotRequest{Number: s.Number, Release: release})
 			if err == nil && release {
 				fmt.Fprintf(cmd.OutOrStdout(), "snapshot %s follows the schedule again\n", snapshotText(s))
 			} else if err == nil {

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -42,11 +41,7 @@ func (g *verbs) checkLinked(cmd *cobra.Command, folder uint64, path string) erro
 	if dfs.Ino(folder) <= dfs.RootIno {
 		return nil
 	}
-	var reply *adminpb.SnapshotsReply
-	err := g.AdminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		reply, err = c.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: folder}, Linked: true})
-		return err
-	})
+	reply, err := command.Call(cmd.Context(), g.AdminStream, "", adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: folder}, Linked: true})
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot look for hard links that leave %s: %v\n", cli.Printable(path), err)
 	}

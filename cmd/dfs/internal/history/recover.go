@@ -230,10 +230,7 @@ func (g *verbs) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *ad
 	req := &adminpb.CreateSnapshotRequest{Name: undoPrefix + time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), WithoutLate: true}
 	before, err := g.createSnapshot(cmd.Context(), req, area, "")
 	if before.GetUnflushed() && !force {
-		err := g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-			_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: before.Number})
-			return err
-		})
+		_, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.RemoveSnapshot, &adminpb.RemoveSnapshotRequest{Number: before.Number})
 		return errors.Join(cli.Refusedf("nothing was restored: a mount has not written back, so an undo could lack its last changes. The leader's log names the mount. Try again, or add --force"), err)
 	}
 	if err == nil {

@@ -265,10 +265,7 @@ func newSnapshotRemove(g *verbs) *cobra.Command {
 			fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s. Old versions that no other snapshot has are lost for good.\n", command.Count(len(list), "snapshot"))
 			err = command.Confirm(cmd, yes)
 			for i := 0; err == nil && i < len(list); i++ {
-				err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-					_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: list[i].Number})
-					return err
-				})
+				_, err = command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.RemoveSnapshot, &adminpb.RemoveSnapshotRequest{Number: list[i].Number})
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "removed snapshot %s\n", snapshotText(list[i]))
 				}

@@ -79,10 +79,7 @@ func newTrashSet(g *verbs) *cobra.Command {
 			if req.Ino, err = g.RealFolder(cmd.Context(), args[0], fromRoot); err != nil {
 				return err
 			}
-			err = g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-				_, err := c.SetTrash(ctx, req)
-				return err
-			})
+			_, err = command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.SetTrash, req)
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", cli.Printable(args[0]), text)
 			}
