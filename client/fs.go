@@ -29,7 +29,6 @@ import (
 	"dfs/client/internal/snapshot"
 	"dfs/client/internal/trash"
 	"dfs/internal/budget"
-	"dfs/internal/polling"
 	"dfs/internal/wait"
 )
 
@@ -56,7 +55,7 @@ type FS struct {
 	files     openFiles
 	here      local.Changer
 	ahead     ahead.Follower
-	polling   polling.Detector
+	polling   predict.Detector
 	old       *snapshot.Cache
 	returning returnQueue
 	trashes   trash.Rules

@@ -30,7 +30,6 @@ var table = []row{
 	{"internal/evicted", "."},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
 	{"internal/reach", ". rpc proto/metapb internal/wait"},
-	{"internal/polling", "."},
 	{"internal/budget internal/pace", "internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
@@ -90,7 +89,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait internal/pace"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/heuristic internal/polling internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/heuristic internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/internal/life", "client/journal internal/activity internal/clock internal/wait"},
 	{"client/internal/data", ". client/append client/journal internal/budget proto/metapb rpc internal/order"},
 	{"client/internal/estate", ". client/internal/data client/internal/kernel client/internal/lease client/internal/life client/internal/loss client/internal/queue client/internal/session client/journal internal/receipt proto/metapb rpc"},
@@ -107,7 +106,7 @@ var table = []row{
 	{"client/internal/move", ". client/append client/fetch client/internal/life client/internal/session proto/metapb rpc"},
 	{"client/internal/atime", ". client/internal/life client/internal/queue client/internal/session internal/wait proto/metapb rpc"},
 	{"client/internal/ahead", ". internal/heuristic client/fetch client/internal/lease client/internal/predict client/internal/queue client/internal/session client/internal/snapshot proto/metapb rpc"},
-	{"client/internal/local", ". client/internal/lease client/internal/predict client/internal/queue client/internal/quota client/internal/session internal/polling internal/receipt proto/metapb rpc"},
+	{"client/internal/local", ". client/internal/lease client/internal/predict client/internal/queue client/internal/quota client/internal/session internal/receipt proto/metapb rpc"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". internal/heuristic object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},

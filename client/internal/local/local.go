@@ -10,7 +10,6 @@ import (
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
 	"dfs/client/internal/session"
-	"dfs/internal/polling"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -23,7 +22,7 @@ type Changer struct {
 	Changes *queue.Queue
 	Grants  *quota.Grants
 	Advice  *predict.Advisor // under the lock of the leases
-	Polling *polling.Detector
+	Polling *predict.Detector
 
 	Leaving atomic.Uint64 // the folder out of which the last rename has failed with EXDEV
 }

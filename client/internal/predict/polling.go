@@ -1,5 +1,4 @@
-// Package polling notices that programs wait for a name by looking it up again and again.
-package polling
+package predict
 
 import (
 	"sync"
