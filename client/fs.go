@@ -55,7 +55,6 @@ type FS struct {
 	files     openFiles
 	here      local.Changer
 	ahead     ahead.Follower
-	polling   predict.Detector
 	old       *snapshot.Cache
 	returning returnQueue
 	trashes   trash.Rules

@@ -7,7 +7,6 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/queue"
-	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -22,7 +21,9 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
 	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
-	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT) && heuristic.Polling.On())
+	fs.leases.Mu.Lock()
+	fs.advice.Sought(parent, name, errors.Is(err, dfs.ENOENT))
+	fs.leases.Mu.Unlock()
 	if errors.Is(err, dfs.ENOENT) && isHiddenName(name) && !parent.IsHidden() {
 		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
 		return attr, 0, err

@@ -86,7 +86,6 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 
 // awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
-	fs.polling.End(folder)
 	if !fs.here.May(cred) || folder.IsHidden() {
 		return false
 	}

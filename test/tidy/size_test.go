@@ -35,7 +35,7 @@ const fieldsMax = 40
 
 // largeTypes have bounds of their own. Lower a bound after each cut, and never raise one.
 var largeTypes = map[string]int{
-	"client.FS":              25,
+	"client.FS":              24,
 	"meta/server.Config":     50,
 	"fuse.fileSystem":        45,
 	"meta/replica.Node":      44,

@@ -22,7 +22,6 @@ type Changer struct {
 	Changes *queue.Queue
 	Grants  *quota.Grants
 	Advice  *predict.Advisor // under the lock of the leases
-	Polling *predict.Detector
 
 	Leaving atomic.Uint64 // the folder out of which the last rename has failed with EXDEV
 }
@@ -50,7 +49,6 @@ func (h *Changer) Make(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Tab
 	c.Mutation.Time = rpc.TimeToProto(at)
 	c.Bytes += 256
 	h.Advice.ChangedHere(c.Mutation, c.Inos, c.Named)
-	h.Polling.End(predict.FolderOf(c.Mutation))
 	h.Changes.Add(c)
 	l.WakeEvictLocked()
 	return true

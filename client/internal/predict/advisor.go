@@ -12,6 +12,7 @@ type Advisor struct {
 	kept     map[dfs.Ino]listing // of folders whose names outlive their leases
 	streak   streak
 	wishes   wishes
+	polling  polling
 	fresh    fresh
 	walk     recallWalk
 	missedIn [4]dfs.Ino // the folders of the last lookups that the leader had to answer

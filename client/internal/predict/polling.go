@@ -1,11 +1,10 @@
 package predict
 
 import (
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"dfs"
+	"dfs/internal/heuristic"
 )
 
 // Bounds of polling.
@@ -19,12 +18,9 @@ type nameIn struct {
 	name   string
 }
 
-// Detector notices that programs do nothing in a folder but look for one absent name. See docs/internals/sharing.md.
-type Detector struct {
-	folder atomic.Uint64 // of at; lookups elsewhere need no lock
-
-	mu    sync.Mutex
-	at    nameIn
+// polling notices that programs do nothing in a folder but look for one absent name. See docs/internals/sharing.md.
+type polling struct {
+	at    nameIn // zero: they do not
 	times int
 	last  time.Time
 
@@ -33,40 +29,35 @@ type Detector struct {
 	found   time.Time
 }
 
-// LookedUp notes the result of a lookup.
-func (p *Detector) LookedUp(parent dfs.Ino, name string, absent bool) {
-	at := nameIn{parent, name}
-	if !absent && p.folder.Load() != uint64(at.parent) {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// Sought notes the result of a lookup.
+func (a *Advisor) Sought(parent dfs.Ino, name string, absent bool) {
+	p, at := &a.polling, nameIn{parent, name}
 	if !absent {
-		if p.End(at.parent); at == p.at {
-			p.foundIn, p.found = at.parent, time.Now()
+		if at == p.at {
+			p.foundIn, p.found = parent, time.Now()
 		}
+		p.end(parent)
 		return
 	}
-	if at != p.at || p.folder.Load() == 0 {
+	if at != p.at {
 		p.at, p.times = at, 0
-		p.folder.Store(uint64(at.parent))
 	}
 	p.times, p.last = p.times+1, time.Now()
 }
 
-// End notes that a program does something else in a folder.
-func (p *Detector) End(folder dfs.Ino) { p.folder.CompareAndSwap(uint64(folder), 0) }
+// end notes that a program does something else in a folder.
+func (p *polling) end(folder dfs.Ino) {
+	if p.at.parent == folder {
+		p.at = nameIn{}
+	}
+}
 
 // Awaited returns the name that programs poll for in a folder; nil if there is none. expects says that they have just
 // found the one before.
-func (p *Detector) Awaited(folder dfs.Ino) (name []byte, expects bool) {
-	if p.folder.Load() != uint64(folder) {
-		return nil, false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (a *Advisor) Awaited(folder dfs.Ino) (name []byte, expects bool) {
+	p := &a.polling
 	again := p.foundIn == folder && time.Since(p.found) < pollPause
-	if p.at.parent != folder || p.times < pollsMin && !again || time.Since(p.last) > pollPause {
+	if p.at.parent != folder || p.times < pollsMin && !again || time.Since(p.last) > pollPause || !heuristic.Polling.On() {
 		return nil, false
 	}
 	return []byte(p.at.name), again

@@ -55,6 +55,7 @@ func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.l
 func (a *Advisor) ChangedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino) {
 	a.streak.note(m)
 	a.fresh.note(m)
+	a.polling.end(FolderOf(m))
 	for _, ino := range inos {
 		a.Used(ino)
 	}
@@ -70,6 +71,7 @@ func (a *Advisor) ChangedThere(m *metapb.Mutation, neighbours func(most int) []d
 	s := &a.streak
 	s.note(m)
 	a.fresh.note(m)
+	a.polling.end(FolderOf(m))
 	if a.turnOf(FolderOf(m)).named(0); !heuristic.Streaks.On() {
 		return nil, false
 	}

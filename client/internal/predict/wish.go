@@ -56,6 +56,7 @@ func (a *Advisor) WantsFolder(folder dfs.Ino) bool {
 // AboutToChange notes a change of names that lacks the lease. A turn pays if more changes follow: in a streak, and when a
 // program makes and opens a file.
 func (a *Advisor) AboutToChange(folder dfs.Ino, opens bool) {
+	a.polling.end(folder)
 	if opens || a.streak.goesOn() {
 		a.wishes.add(folder)
 	}
