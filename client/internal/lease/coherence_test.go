@@ -48,6 +48,8 @@ func (w *world) read(mode Mode) {
 		w.later(func() {
 			l.CacheReply(at, reply)
 			w.later(func() { l.CacheName(at, folder, "name", dfs.Ino(attr.Change)) })
+			page := &metapb.ReadDirReply{End: true, Entries: []*metapb.DirEntry{{Name: []byte("name"), Cookie: attr.Change}}}
+			w.later(func() { l.CachePage(at, folder, 0, page) })
 		})
 	})
 }
@@ -129,6 +131,9 @@ func TestCacheIsCoherentWithMessagesInAnyOrder(t *testing.T) {
 			}
 			if name := w.table.Child(folder, "name"); known && attr.Change != w.version || name != 0 && uint64(name) != w.version {
 				t.Fatalf("seed %d, step %d: version %d is cached as %d, and its name as %d", seed, step, w.version, attr.Change, name)
+			}
+			if list, _, known := w.table.List(folder, 0, 1, false); known && (list.Entries[0].Cookie != w.version || uint64(list.Entries[0].Ino) != w.version) {
+				t.Fatalf("seed %d, step %d: version %d is listed as %v", seed, step, w.version, list)
 			}
 			if n := w.table.Entry(folder); n != nil && n.Mode() > w.granted {
 				t.Fatalf("seed %d, step %d: the client has mode %d, and the leader has granted %d", seed, step, n.Mode(), w.granted)
