@@ -137,6 +137,7 @@ func TestAppendedLinesOfUnseenProgramsAreWhole(t *testing.T) {
 	f := calls.Folders{A: dirs[0], B: dirs[1], Judge: ext4(t)}
 	t.Run("lines", func(t *testing.T) { calls.Appends(t, f, "write", 3000, 100) })
 	t.Run("MiBs", func(t *testing.T) { calls.Appends(t, f, "write", 2<<20+5, 4) })
+	t.Run("table", func(t *testing.T) { calls.OneWriter(t, f, largeCells()) })
 	t.Run("random", func(t *testing.T) { calls.Random(t, f, *callsSeed, 500) })
 }
 
