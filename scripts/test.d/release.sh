@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
-long_parts=(long-{packages,clusters,race,sim,bad-days,caches,mounts,faults,hour})
+long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts,faults,hour})
 release_parts=("${long_parts[@]}" fuzz upgrade-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
@@ -46,6 +46,19 @@ part_long_bad_days() {
 part_long_caches() {
   phase "smallest caches" on_mounts -small
   phase "disk cache" on_mounts -run "$table_of_calls" -cached
+}
+
+# Other tests of clusters also count requests or round trips, which is what heuristics save.
+coherence='InVirtualTime|Linearizable|OtherClientsSee|AnotherClientIsFreed|ClosedClient|WhileItIsOpened|WhatTheMastersDo|LoseNoName|SweepKeeps'
+coherence+='|PagesGoWith|StoresOfTwo|StoreInAPage|OlderLookup|ListingShows|UnknownOutcome|WhatWasSynced|SnapshotIsCached'
+
+part_long_no_heuristics() {
+  local -x GOFLAGS="${GOFLAGS:-} -ldflags=-X=dfs/internal/heuristic.off=all"
+  mapfile -t packages < <(go list ./client/... | grep -v /predict$) # its tests are about the advice
+  phase "no heuristics: client" tests . "${packages[@]}"
+  phase "no heuristics: coherence" tests . -run "$coherence" ./test/cluster
+  phase "no heuristics: simulation" tests . -run '^TestSimulation$' ./test/sim
+  phase "no heuristics: table of calls" on_mounts -run "$table_of_calls"
 }
 
 part_long_mounts() { phase "large sizes" on_mounts -skip "$names|$random|$faults" -full; }
