@@ -140,7 +140,7 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 	in := tx.newInode(o.Ino, dfs.TypeFile|o.Mode&ModePerm)
 	in.Layout, in.Area, in.Nlink = parent.Layout, parent.Area, 0
 	if !o.Excl {
-		in.Flags |= dfs.FlagTmpfile
+		tx.awaitName(in, parent)
 	} else if o.Rdev == format.HolderRdev && o.Parent == dfs.RootIno && root(&tx.c.Cred) && tx.memo.level >= TrustLevel {
 		in.Rdev, in.Expired = o.Rdev, true // the files whose data it holds count for quotas already
 	}

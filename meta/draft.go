@@ -28,7 +28,8 @@ func (o *Draft) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	in := tx.newInode(o.Ino, dfs.TypeFile|0o600)
-	in.Layout, in.Area, in.Nlink, in.Flags, in.Expired = o.Layout, w.dir.Area, 0, dfs.FlagTmpfile, o.Joins
+	in.Layout, in.Area, in.Nlink, in.Expired = o.Layout, w.dir.Area, 0, o.Joins
+	tx.awaitName(in, w.dir)
 	inheritGroup(in, w.dir, &tx.c.Cred)
 	tx.created(in)
 	return tx.attr(in), tx.orphan(in.Ino)

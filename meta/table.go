@@ -167,9 +167,18 @@ func (tx *tx) orphan(ino dfs.Ino) error {
 	return tx.t.Set(row.Key1(row.KindOrphan, uint64(ino)), row.Marker)
 }
 
+// awaitName lets a new file get its name later. Until then it knows its folder, so that a conversion finds it.
+func (tx *tx) awaitName(in, folder *row.Inode) {
+	if in.Flags |= dfs.FlagTmpfile; tx.memo.level >= TrustLevel {
+		in.Parent = folder.Ino
+	}
+}
+
 // adopt makes an inode that was created without a name no orphan any more.
 func (tx *tx) adopt(in *row.Inode) error {
-	in.Flags &^= dfs.FlagTmpfile
+	if in.Flags&dfs.FlagTmpfile != 0 {
+		in.Flags, in.Parent = in.Flags&^dfs.FlagTmpfile, 0
+	}
 	tx.keeper.noteNamed(in)
 	tx.counts.Orphans--
 	return tx.t.Delete(row.Key1(row.KindOrphan, uint64(in.Ino)))

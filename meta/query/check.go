@@ -314,7 +314,7 @@ func (c *checker) readInodes() {
 		if (in.Type() == dfs.TypeLink) != (in.Target != "") || in.Target != "" && uint64(len(in.Target)) != in.Size {
 			c.ino(ino, "mode %o, size %d and a target of %d bytes", in.Mode, in.Size, len(in.Target))
 		}
-		if (in.Parent != 0) != in.IsDir() {
+		if (in.Parent != 0) != in.IsDir() && in.Flags&dfs.FlagTmpfile == 0 {
 			c.ino(ino, "mode %o and parent %d", in.Mode, in.Parent)
 		}
 		if in.Alloc > 0 && !in.IsFile() {

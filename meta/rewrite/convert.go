@@ -143,11 +143,19 @@ func (c *conversion) nameSkipped() error {
 	})
 }
 
-// unconverted checks the job by another walk than its own: it lists the files that have bytes in another layout than theirs.
-func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []member, err error) {
+// unconverted checks the job by another walk than its own: it lists the files that have bytes in another layout than theirs,
+// and the folders in which such a file has no name yet.
+func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []member, folders []dfs.Ino, err error) {
+	awaiting, err := awaitingNames(v)
+	if err != nil {
+		return nil, nil, err
+	}
 	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
 		if err == nil && dir {
+			if awaiting[ino] && !c.isSkipped(ino) {
+				folders = append(folders, ino)
+			}
 			return c.checkFolder(v, &attr)
 		}
 		if err != nil || c.isSkipped(ino) {
@@ -163,7 +171,7 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	if errors.Is(err, dfs.ESTALE) { // the top was removed
 		err = nil
 	}
-	return found, err
+	return found, folders, err
 }
 
 // checkFolder counts a subfolder as left out if it differs from its parent, although nobody has chosen a policy for it. The
@@ -226,25 +234,32 @@ func (c *conversion) save(ctx context.Context) error {
 func (c *conversion) again(ctx context.Context) error {
 	for n := 0; ; n++ {
 		var found []member
+		var folders []dfs.Ino
 		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			if c.now().Layout == 0 {
 				found, err = c.misplaced(ctx, v)
 			}
 			if err == nil && len(found) == 0 {
-				found, err = c.unconverted(ctx, v)
+				found, folders, err = c.unconverted(ctx, v)
 			}
 			return err
 		})
 		switch {
 		case err != nil:
 			return err
-		case len(found) == 0:
+		case len(found)+len(folders) == 0:
 			return nil
 		case n == convertAgain:
 			for _, m := range found {
 				c.skip(m.ino, errors.New("programs move or write it again and again"))
 			}
+			for _, folder := range folders {
+				c.skip(folder, errNameless)
+			}
 			return nil
+		}
+		if err := c.awaitNames(ctx, folders); err != nil {
+			return err
 		}
 		c.change(func(j *meta.Job) { j.Left = 0 }) // what was left is among the found files
 		for page := range slices.Chunk(found, convertPage) {

@@ -164,7 +164,7 @@ func (in *Inode) Charge() Charge {
 // Inode is the row of an inode.
 type Inode struct {
 	dfs.Attr
-	Parent dfs.Ino // of a folder: the inode of ".."; of the root: the root
+	Parent dfs.Ino // of a folder: the inode of ".."; of the root: the root; with dfs.FlagTmpfile: the folder of its creation, or 0
 	Body   dfs.Ino // its extents are kept under this number; 0: under its own
 	Target string  // of a symlink
 	Writer Writer  // the session whose intents continue the file as it is

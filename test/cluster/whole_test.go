@@ -256,3 +256,24 @@ func TestRestoreFailsForAFileThatIsPurgedMeanwhile(t *testing.T) {
 		u.mentions(fmt.Sprint(<-done), "purged during the restore")
 	})
 }
+
+func TestConversionOverlooksNoFileThatGetsItsNameLate(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		dir := u.mkdir(dfs.RootIno, "dir")
+		f, _, err := u.fs.Tmpfile(t.Context(), root, dir, 0o644, oRDWR)
+		u.ok("open", err)
+		defer f.Release()
+		u.syncs(f, content(1, 1000), 0)
+		ec, _ := dfs.EC(2, 1)
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, dir, ec))
+		job := c.startJob("/dir")
+		time.Sleep(time.Minute)
+		u.mentions(c.jobIs(job, "failed").Error, "has no name yet")
+		job = c.startJob("/dir")
+		time.Sleep(10 * time.Second)
+		u.ok("link", errorOf(u.fs.Link(t.Context(), root, f.Ino(), dir, "f")))
+		c.jobIs(job, "done")
+		is(u, "the layouts", fmt.Sprint(c.layoutsOf("/dir/f")), fmt.Sprint(map[dfs.Layout]bool{ec: true}))
+	})
+}
