@@ -30,6 +30,7 @@ type loss struct {
 	damaged uint32   // positions of which some pages may be readable
 	holes   []uint32 // see holes.of
 	away    []string // servers that may still have a fragment
+	lacking []string // servers that run without theirs
 
 	readable map[place]bool // the extents that salvage has tried; nil: none
 }
@@ -60,7 +61,9 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 			f.Text += ", unless these servers or their disks come back: " + strings.Join(l.away, ", ")
 		}
 	case len(l.away) > 0:
-		f.Text += fmt.Sprintf(" while these servers are away: %s", strings.Join(l.away, ", "))
+		f.Text += fmt.Sprintf(" while these servers or their disks are away: %s", strings.Join(l.away, ", "))
+	case len(l.lacking) > 0:
+		f.Text += ", unless a missing disk of these servers comes back: " + strings.Join(l.lacking, ", ")
 	}
 	return f
 }
@@ -103,7 +106,8 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 	// The servers report these fragments as for a repair, so that the status knows of the loss too.
 	for _, b := range c.verify(ctx, m, remains, true) {
 		if b.errno == dfs.ENOENT || b.errno == dfs.ENODEV {
-			c.lossOf(b.chunk).damaged &^= 1 << b.position
+			l := c.lossOf(b.chunk)
+			l.damaged, l.lacking = l.damaged&^(1<<b.position), append(l.lacking, m.Server(b.server).Name)
 		}
 	}
 }
