@@ -59,15 +59,22 @@ const forkShown = 15 * time.Second
 // Forked reports whether another master runs with a history that contradicts this master's.
 func (g *Group) Forked(id dfs.NodeID) bool {
 	at, is := g.forks.Load(id)
-	return is && time.Since(at.(time.Time)) < forkShown
+	if is && time.Since(at.(time.Time)) < forkShown {
+		return true
+	}
+	g.transport.mu.Lock()
+	c := g.transport.heard[id]
+	g.transport.mu.Unlock()
+	// When its stream began, this master's log may have been too short to compare.
+	return c != nil && (g.node.Contradicts(c.landmark) || g.node.Skips(c.landmark))
 }
 
-// changeOf returns the index in the landmark of a stream's sender.
-func changeOf(ctx context.Context) (index uint64) {
-	for _, text := range metadata.ValueFromIncomingContext(ctx, landmarkKey) {
-		_, _ = fmt.Sscan(text, &index) // 0: it has none
+// landmarkOf returns the landmark of a stream's sender, and the index in it.
+func landmarkOf(ctx context.Context) (landmark string, index uint64) {
+	for _, landmark = range metadata.ValueFromIncomingContext(ctx, landmarkKey) {
+		_, _ = fmt.Sscan(landmark, &index) // 0: it has none
 	}
-	return index
+	return landmark, index
 }
 
 // Newest returns the running master that has committed the latest change, if this master lacks that change; else 0.

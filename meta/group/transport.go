@@ -49,9 +49,10 @@ type transport struct {
 
 // caller is what a master says of itself when it opens a stream.
 type caller struct {
-	level  uint32
-	addr   string
-	change uint64 // the index of its last committed change; 0: not known
+	level    uint32
+	addr     string
+	change   uint64 // the index of its last committed change; 0: not known
+	landmark string // of that change
 }
 
 var _ replica.Transport = (*transport)(nil)
@@ -348,7 +349,8 @@ func (t *transport) levels(ctx context.Context, id dfs.NodeID) (forget func()) {
 		}
 	}
 	_, addr := sender(ctx)
-	mine := caller{uint32(level), addr, changeOf(ctx)}
+	landmark, change := landmarkOf(ctx)
+	mine := caller{uint32(level), addr, change, landmark}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, known := t.heard[id]; known || len(t.heard) < peersMax {

@@ -4,6 +4,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"dfs/internal/disk"
 )
 
 // Raft takes two entries with the same term and index for the same entry. But a majority that was rolled back uses its terms
@@ -35,5 +42,50 @@ func (n *Node) Contradicts(landmark string) bool {
 	return own != "" && own != landmark
 }
 
+// Skips reports whether the Landmark of another node lies beyond this node's committed entries, but in an earlier term than
+// the last of these. Terms never fall within a log, so this node will never get that entry.
+func (n *Node) Skips(landmark string) bool {
+	var index, term uint64
+	_, _ = fmt.Sscan(landmark, &index, &term) // 0 has no entry
+	last := n.committed()
+	own, err := n.storage.MemoryStorage.Term(last)
+	return err == nil && index > last && term < own
+}
+
 // committed also counts the entries that a node which has just started is still applying.
 func (n *Node) committed() uint64 { return max(n.Applied(), n.storage.committed) }
+
+// forkedName is the file with Node.forkedAt. It lies beside the log, so a refill takes it away too.
+const forkedName = "raft/forked"
+
+func (n *Node) loadForked() {
+	b, _ := disk.ReadFile(n.cfg.FS, filepath.Join(n.cfg.Dir, forkedName), 32) // mostly there is none
+	n.forkedAt, _ = strconv.ParseUint(string(b), 10, 64)
+}
+
+// wouldOverwrite reports whether a message of a leader must be dropped. Raft relies on each leader having all committed
+// entries: it would replace the rows by a snapshot of the other history. So a node that has met a leader
+// without them takes only entries that continue its own log, until it has committed one.
+func (n *Node) wouldOverwrite(m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgSnap || m.GetTerm() < n.storage.state.GetTerm() {
+		return false
+	}
+	commit := n.storage.state.GetCommit()
+	differs := func(index, term uint64) bool {
+		if index > commit {
+			return false
+		}
+		own, err := n.storage.MemoryStorage.Term(index)
+		return err == nil && own != term
+	}
+	at := m.GetSnapshot().GetMetadata()
+	if n.forkedAt < commit && (differs(max(m.GetIndex(), at.GetIndex()), max(m.GetLogTerm(), at.GetTerm())) ||
+		slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return differs(e.GetIndex(), e.GetTerm()) })) {
+		n.forkedAt = commit
+		n.logger.Error("the leader lacks changes that this master has committed, so this master keeps its metadata: see 'dfs status'", "index", commit)
+		if err := disk.WriteFile(n.cfg.FS, filepath.Join(n.cfg.Dir, forkedName), strconv.AppendUint(nil, commit, 10)); err != nil {
+			n.fail(err)
+		}
+	}
+	return IsSnapshot(m) && commit > 0 && n.forkedAt >= commit
+}

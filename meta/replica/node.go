@@ -118,6 +118,7 @@ type Node struct {
 	storage   *storage         // of the goroutine run
 	heard     map[uint64]int64 // of the goroutine run: the time, by Config.Clock, of each member's last message
 	stamped   stamp            // of the goroutine run
+	forkedAt  uint64           // of the goroutine run: the commit index when a leader contradicted it; 0: none has
 	quiet     bool             // of the goroutine run: only proposals and acknowledgements have come since the last Ready
 	proposals chan *proposal
 	received  chan *raftpb.Message
@@ -244,6 +245,7 @@ func (n *Node) open() error {
 		return err
 	}
 	n.storage = s
+	n.loadForked()
 	n.applied.set(p.Index)
 	n.raft, err = raft.NewRawNode(&raft.Config{
 		ID: uint64(n.cfg.ID), ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
@@ -400,7 +402,7 @@ func (n *Node) stepMore() {
 }
 
 func (n *Node) step(m *raftpb.Message) {
-	if !n.fitFor(m) {
+	if !n.fitFor(m) || n.wouldOverwrite(m) {
 		return
 	}
 	if m.GetType() != raftpb.MsgAppResp {

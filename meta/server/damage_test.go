@@ -545,3 +545,41 @@ func TestMasterAppliesNoEntryOfAnotherHistory(t *testing.T) {
 		}
 	})
 }
+
+// The other history has a later term, and is shorter at first.
+func TestMasterWithTheNewestChangesIsNotOverwritten(t *testing.T) {
+	inWard(t, 3, func(w *ward) {
+		w.write(1)
+		time.Sleep(8 * time.Second)
+		leader := slices.Index(w.masters, w.leader())
+		others, old := []int{(leader + 1) % 3, (leader + 2) % 3}, map[int]*disk.Mem{}
+		for _, i := range others {
+			w.stop(i)
+			old[i] = w.disks[i].Kill()
+			w.ok(w.start(i))
+			time.Sleep(3 * time.Second)
+		}
+		for range 20 {
+			w.write(1)
+		}
+		w.stop(others[0])
+		w.stop(others[1])
+		applied := w.masters[leader].node.Applied()
+		w.stop(leader)
+		for _, i := range others {
+			w.disks[i] = old[i]
+			w.ok(w.start(i))
+		}
+		w.write(1)
+		w.ok(w.start(leader))
+		w.awaitReason("MASTERS_DIFFER", leader)
+		for range 40 {
+			w.write(1)
+		}
+		time.Sleep(time.Minute)
+		w.awaitReason("MASTERS_DIFFER", leader)
+		if now := w.masters[leader].node.Applied(); now > applied || w.kept(leader) {
+			w.t.Errorf("it has gone from entry %d to %d", applied, now)
+		}
+	})
+}
