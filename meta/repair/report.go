@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -62,18 +63,27 @@ func (kp *Keeper) answerReport(ctx context.Context, req *metapb.ReportChunksRequ
 // deletable returns the chunks that a server may delete, by the rows.
 func (kp *Keeper) deletable(ctx context.Context, server dfs.NodeID, chunks []dfs.ChunkID) (free []uint64, err error) {
 	for page := range slices.Chunk(kp.moves.without(server, max(kp.group.Map().Buckets, 1), chunks), verdictPage) {
-		var found []dfs.ChunkID
+		var found, surplus []dfs.ChunkID
 		err := kp.group.Read(ctx, func(v meta.View) (err error) {
 			if found, err = v.Deletable(server, page); err != nil {
 				return err
 			}
 			buckets, err := v.Buckets()
 			found = kp.moves.without(server, max(buckets, 1), found) // in the read, so that no move ends in between
+			surplus = nil
+			found = slices.DeleteFunc(found, func(id dfs.ChunkID) bool {
+				_, lives, failure := v.Chunk(id)
+				if err = cmp.Or(err, failure); lives {
+					surplus = append(surplus, id)
+				}
+				return lives
+			})
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
+		found = append(found, kp.spareSurplus(ctx, server, surplus)...)
 		if !kp.group.Guard().Allows() {
 			return nil, nil
 		}

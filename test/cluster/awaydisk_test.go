@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"path"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -34,5 +35,31 @@ func TestNothingReliesOnAFailedDisk(t *testing.T) {
 		mend()
 		c.Eventually("the removal", func() error { return c.setServer("chunk-3", adminpb.SetServerRequest_REMOVE) })
 		u.contents(u.find(dfs.RootIno, "f"), data)
+	})
+}
+
+func TestReturningServerKeepsTheLastCopy(t *testing.T) {
+	guarded(t, Options{Masters: 1, ChunkServers: 4, RepairAfter: 10 * time.Second}, func(t *testing.T, c *Cluster) {
+		data := content(1, 20_000)
+		c.briefly(t, func(u user) { u.writeFile("/f", data) })
+		has := func(s *chunk) bool { // two flips only search
+			return c.rot(s.fs, "/", data[:100])+c.rot(s.fs, "/", append([]byte{data[0] ^ 1}, data[1:100]...)) > 0
+		}
+		away := c.chunks[slices.IndexFunc(c.chunks, has)]
+		c.Kill(away.name)
+		time.Sleep(time.Minute)
+		c.whole()
+		var others []string
+		for _, s := range c.chunks {
+			if s != away {
+				others = append(others, s.name)
+			}
+		}
+		c.whileOff(others, func() {
+			c.Restart(away.name)
+			if time.Sleep(time.Minute); !has(away) {
+				t.Error("it has deleted its copy")
+			}
+		})
 	})
 }
