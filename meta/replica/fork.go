@@ -87,5 +87,6 @@ func (n *Node) wouldOverwrite(m *raftpb.Message) bool {
 			n.fail(err)
 		}
 	}
-	return IsSnapshot(m) && commit > 0 && n.forkedAt >= commit
+	endless := m.GetIndex() == commit && differs(commit, m.GetLogTerm()) // the leader would answer each rejection with the same entries
+	return commit > 0 && n.forkedAt >= commit && (IsSnapshot(m) || endless)
 }

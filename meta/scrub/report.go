@@ -33,6 +33,7 @@ func (s *Scrubber) names(ids ...dfs.NodeID) string {
 const (
 	damagedText  = "the metadata of master %s is damaged: %s"
 	disputedText = "the rows of the masters %s differ, and no majority agrees"
+	forkedText   = "master %s and the leader have committed different changes: one side was put back from an old copy"
 )
 
 // Reasons says what the status has to say about the metadata of its masters.
@@ -47,7 +48,7 @@ func (s *Scrubber) Reasons(masters []*adminpb.Master, say func(code, severity, n
 	for _, m := range masters {
 		if s.g.Forked(dfs.NodeID(m.Id)) {
 			say("MASTERS_DIFFER", health.Critical, "stop all masters, keep their folders, and run 'dfs master recover' on the one whose files you want; that gives up the other side's changes",
-				"master %s and the leader have committed different changes: one side was put back from an old copy", m.Name)
+				forkedText, m.Name)
 		}
 		switch c := conditions[dfs.NodeID(m.Id)]; {
 		case c == nil:
@@ -95,6 +96,9 @@ func (s *Scrubber) Check(ctx context.Context) (problems []string, err error) {
 		return s.ask(ctx, id, &metapb.ConditionRequest{Verify: true})
 	})
 	for _, p := range peers {
+		if s.g.Forked(p.ID) {
+			problems = append(problems, fmt.Sprintf(forkedText, s.names(p.ID)))
+		}
 		if p.Active && now[p.ID] == nil && s.g.LevelOf(p.ID) >= meta.TrustLevel && s.runs(ctx, p.ID) {
 			problems = append(problems, fmt.Sprintf("master %s runs, but could not verify its metadata: check its disk, and run this again", s.names(p.ID)))
 		}
