@@ -16,6 +16,7 @@ type Memo struct {
 	areas      map[dfs.Ino]*areaMemo // those that commands have needed
 	trashRules map[dfs.Ino]TrashRule
 	quotas     map[QuotaID]bool
+	removing   map[dfs.Ino]bool // the folders of removals; nil: not read yet
 	opened     openedAreas
 	reaped     reapMark
 	joined     joinMarks

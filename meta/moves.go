@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/trail"
 )
 
 // Across a border, mv(1) copies a folder and removes it. Its user cannot tell that from a rename, and expects a private
@@ -30,8 +31,14 @@ func (tx *tx) followsMoves(in *row.Inode) bool {
 	return in.IsDir() && tx.memo.level >= TrustLevel && tx.memo.Newest() != 0
 }
 
-// expectCopy notes a rename that fails with EXDEV. It is the only row that a refused operation writes.
+// expectCopy notes a rename that fails with EXDEV. These are the only rows that a refused operation writes.
 func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
+	if source.IsFile() { // a purge of the new name has to find it
+		return tx.changeTrail(source, func(t *trail.Trail, _ bool) (bool, error) {
+			t.Drop(dir.Ino, name)
+			return tx.addPlace(t, dir, name)
+		})
+	}
 	if !tx.followsMoves(source) {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (tx *tx) detach(j *TreeJob) error {
 // dropForGood is dropLink past the trash. Only a folder whose own trash has entries goes there, so that they can be found.
 func (tx *tx) dropForGood(j *TreeJob, in, dir *row.Inode, name string) error {
 	if in.IsDir() && tx.memo.Rules&dfs.RuleTrash != 0 {
-		if needed, err := tx.v.hasTrash(in.Ino); err != nil || needed {
+		if needed, err := tx.holdsTrash(in.Ino); err != nil || needed {
 			return cmp.Or(err, tx.dropLink(in, dir, name))
 		}
 	}

@@ -96,7 +96,7 @@ func (tx *tx) trash(in, dir *row.Inode, name string) (trashed bool, err error) {
 	}
 	nearest, needed := dir.Ino, false
 	if in.IsDir() {
-		if needed, err = tx.v.hasTrash(in.Ino); err != nil {
+		if needed, err = tx.holdsTrash(in.Ino); err != nil {
 			return false, err
 		}
 		nearest = in.Ino
@@ -200,7 +200,7 @@ func (o *FreeTrash) apply(tx *tx) (Reply, error) {
 }
 
 func (tx *tx) freeOrPostpone(in *row.Inode) error {
-	needed, err := tx.v.hasTrash(in.Ino)
+	needed, err := tx.holdsTrash(in.Ino)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (tx *tx) removeTrashed(folder dfs.Ino, name string, isDir bool) error {
 	case !in.IsDir() && isDir:
 		return dfs.ENOTDIR
 	}
-	if needed, err := tx.v.hasTrash(in.Ino); err != nil || needed {
+	if needed, err := tx.holdsTrash(in.Ino); err != nil || needed {
 		return orVerdict(err, dfs.ENOTEMPTY)
 	}
 	return tx.freeTrashed(in)

@@ -59,6 +59,9 @@ func (tx *tx) treeJob(id uint64) (*TreeJob, error) {
 }
 
 func (tx *tx) putTreeJob(j *TreeJob) error {
+	if j.Kind == JobRemove && (j.State.Ended() || !tx.memo.removing[j.Folder]) {
+		tx.memo.removing = nil
+	}
 	return tx.t.Set(row.Key1(row.KindTreeJob, j.ID), j.Encode(nil))
 }
 
@@ -235,7 +238,11 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 		return err
 	}
 	if tx.c.Cred = j.Cred; !whole && (!top.IsDir() || top.Size == 0) {
-		dir, err := tx.dir(o.Folder)
+		home, err := tx.trashHome(j, o.Folder)
+		if err != nil {
+			return err
+		}
+		dir, err := tx.dir(home)
 		if j.Kind == JobRemove {
 			j.State, j.Error = JobDone, ""
 			j.Done.Files++

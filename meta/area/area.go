@@ -75,17 +75,20 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 			k.kick.Wake()
 		}
 	}()
-	ending := false
+	ending, removes := false, false
 	err = k.group.Read(ctx, func(v meta.View) (err error) {
 		if ending, err = v.Ending(folder); err == nil {
 			was, numbered, err = v.Area(folder)
+		}
+		if err == nil && !was {
+			removes, err = v.RemovesBelow(folder)
 		}
 		return err
 	})
 	if err == nil && numbered {
 		numbered, err = k.confirm(ctx, folder)
 	}
-	if err != nil || was || ending {
+	if err != nil || was || ending || removes {
 		return true, numbered, err
 	}
 	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {

@@ -176,7 +176,7 @@ func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Durati
 		}, dryRun)
 		return err
 	})
-	cuts = slices.DeleteFunc(cuts, func(c query.Cut) bool { return !old(c.Snapshot.Time) })
+	cuts = slices.DeleteFunc(cuts, func(c query.Cut) bool { return !old(c.Snapshot.Time) || k.restoreFrom(c.Snapshot.Number) != "" })
 	if out.Snapshots = uint64(len(cuts)); err != nil || dryRun {
 		return out, err
 	}

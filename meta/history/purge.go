@@ -6,11 +6,13 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
@@ -48,6 +50,12 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		}
 		return err
 	})
+	if err == nil && copies.Removal != 0 {
+		if !k.awaitRemoval(ctx, copies.Removal) {
+			return nil, status.Errorf(codes.FailedPrecondition, "the job remove:%d is still removing files of this path. Nothing was purged: run this again when 'dfs jobs list' shows its end", copies.Removal)
+		}
+		return k.Purge(ctx, req)
+	}
 	if err == nil && refusal != nil {
 		return nil, refusal
 	}
@@ -66,6 +74,19 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		return nil, errLate(late)
 	}
 	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+}
+
+// awaitRemoval reports whether a job ends within a few seconds, as that of a small tree does.
+func (k *Keeper) awaitRemoval(ctx context.Context, id uint64) (ended bool) {
+	const patience, pause = 5 * time.Second, 100 * time.Millisecond
+	for end := time.Now().Add(patience); !ended && time.Now().Before(end) && wait.For(ctx, pause); {
+		_ = k.node.LocalRead(func(v meta.View) error { // after an error, it has not ended
+			j, err := v.TreeJob(id)
+			ended = err == nil && j.State.Ended()
+			return err
+		})
+	}
+	return ended
 }
 
 // straysText warns of files that have lived on elsewhere.

@@ -224,3 +224,23 @@ func (k *Keeper) ControlRestore(ctx context.Context, req *adminpb.ControlJobRequ
 		return k.group.Failure(ctx.Err())
 	}
 }
+
+// restoreFrom returns the id of a running job that needs a snapshot; empty if there is none.
+func (k *Keeper) restoreFrom(snapshot uint64) string {
+	k.restores.mu.Lock()
+	defer k.restores.mu.Unlock()
+	for _, j := range k.restores.jobs {
+		if j.ended.IsZero() && j.req.From == snapshot {
+			return j.id()
+		}
+	}
+	return ""
+}
+
+// spareRestore refuses to remove a snapshot that a running job needs.
+func (k *Keeper) spareRestore(snapshot uint64) error {
+	if id := k.restoreFrom(snapshot); id != "" {
+		return status.Errorf(codes.FailedPrecondition, "the job %s is restoring files from this snapshot: wait for its end, or cancel it", id)
+	}
+	return nil
+}

@@ -146,6 +146,9 @@ func (k *Keeper) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshot
 	if k.term.Rules()&dfs.RuleSnapshots == 0 {
 		return &adminpb.RemoveSnapshotReply{}, nil
 	}
+	if err := k.spareRestore(req.Number); err != nil {
+		return nil, err
+	}
 	return &adminpb.RemoveSnapshotReply{}, k.Remove(ctx, req.Number)
 }
 
@@ -169,7 +172,7 @@ func (k *Keeper) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshot
 		err = dfs.EPERM
 	case req.Remove && old.Name != asked:
 		err = dfs.ENOTDIR
-	case req.Remove && old.Held:
+	case req.Remove && (old.Held || k.restoreFrom(old.Number) != ""):
 		err = dfs.EBUSY
 	case req.Remove:
 		err = k.Remove(ctx, old.Number)

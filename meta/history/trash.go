@@ -123,12 +123,15 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 	out := &adminpb.UntrashReply{}
 	var ops []meta.Op
 	areas := map[dfs.Ino]dfs.Ino{} // of the entries at their removal
+	var folder dfs.Attr
 	err := k.group.Read(ctx, func(v meta.View) error {
 		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
 			return duty.OrErrno(err, dfs.EROFS)
 		}
 		list, err := untrashable(v, ino, req, out)
-		ops = nil
+		if ops = nil; len(list) > 0 {
+			folder, _ = v.GetAttr(list[0].Folder) // only for a note
+		}
 		for _, t := range list {
 			if attr, err := v.GetAttr(t.Ino); meta.FailureOf(err) != nil {
 				return err
@@ -148,6 +151,9 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		if r.Errno == dfs.OK {
 			if out.Restored++; r.Attr.IsFile() && r.Attr.Area != areas[r.Attr.Ino] {
 				entered = append(entered, r.Attr)
+			}
+			if (r.Attr.IsFile() || r.Attr.IsDir()) && r.Attr.Layout.Parity() < folder.Layout.Parity() {
+				out.Weaker++
 			}
 		} else {
 			out.Refused, out.Errno = out.Refused+1, uint32(r.Errno)

@@ -16,6 +16,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/row"
 	"dfs/meta/trail"
 	"dfs/object"
 )
@@ -26,6 +27,7 @@ type Copies struct {
 	Snapshots map[uint64]bool // that have one of them
 	Trashed   int             // files in the trash
 	Folders   bool            // the path was a folder too
+	Removal   uint64          // a job that holds a tree on the way, so the rest is not valid; 0: none
 	Strays    []Stray         // among the inodes
 }
 
@@ -70,7 +72,10 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 		delete(s.queued, s.todo[0])
 		err = cmp.Or(stop(), s.read(s.todo[0]))
 	}
-	if err != nil {
+	if err == nil {
+		c.Removal, err = s.removal()
+	}
+	if err != nil || c.Removal != 0 {
 		return c, err
 	}
 	c = Copies{Snapshots: map[uint64]bool{}, Folders: s.folders}
@@ -94,6 +99,35 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 		err = cmp.Or(err, s.count(&c, ino))
 	}
 	return c, err
+}
+
+// removal returns a running removal of a name that the search has looked for; 0 if there is none.
+func (s *search) removal() (uint64, error) {
+	list, err := s.v.Removals()
+	for _, j := range list {
+		for at := range s.until {
+			if first, _, _ := strings.Cut(at.rest, "/"); at.folder == j.Folder && (first == "" || first == j.Name) {
+				return j.ID, err
+			}
+		}
+	}
+	return 0, err
+}
+
+// readSource adds the folder that mv has copied across a border to make this one, and has removed.
+func (s *search) readSource(at visit, versions [][]uint64) error {
+	in, err := s.v.InodeRow(at.folder)
+	if in == nil && err == nil && len(versions) > 0 {
+		in, err = s.v.At(versions[0][0]).InodeRow(at.folder)
+	}
+	if in == nil || in.Descent.Source == 0 {
+		return meta.FailureOf(err)
+	}
+	spans, err := s.v.Spans(in.Descent.Source, math.MaxInt)
+	if n := len(spans); n > 0 && spans[n-1].Area != in.Area && (!spans[n-1].Named || spans[n-1].UpTo != row.AnySnapshot) {
+		s.add(in.Descent.Source, true, at.rest, s.until[at])
+	}
+	return err
 }
 
 // WasBelow reports whether a snapshot is of a folder that lay at or below a target then.
@@ -159,6 +193,7 @@ func (s *search) read(at visit) error {
 	if s.away = false; err == nil && s.until[at] == trail.Now {
 		s.away, err = s.home.lacks(s.v, at.folder)
 	}
+	err = cmp.Or(err, s.readSource(at, versions))
 	for _, name := range names {
 		s.readMoved(at, name, rest)
 		err = cmp.Or(err, s.readPresent(at, name, rest))

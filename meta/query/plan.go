@@ -48,6 +48,7 @@ type planner struct {
 	unnamed   int // further notes
 	freed     int // folders whose trash rules no row has any more
 	policies  int // folders with another policy
+	raised    int // the parity of the folder above the target, if that has another policy than then
 	weaker    int // files whose data has lost redundancy
 	old, gone map[dfs.Ino]*links
 	stay      map[string]bool
@@ -109,10 +110,10 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		err = cmp.Or(err, sameErr)
 	}
 	for text, n := range map[string]int{
-		"names with further notes of these kinds: %d":                                                        p.unnamed,
-		"folders that come back without a trash rule of their own, if they had one: %d; see 'dfs trash set'": p.freed,
-		"folders that keep today's policy, and had another one: %d; see 'dfs policy set'":                    p.policies,
-		"files that come back with less redundancy, because of a conversion: %d; run 'dfs policy apply'":     p.weaker,
+		"names with further notes of these kinds: %d":                                                           p.unnamed,
+		"folders that come back without a trash rule of their own, if they had one: %d; see 'dfs trash set'":    p.freed,
+		"folders that keep today's policy, and had another one: %d; see 'dfs policy set'":                       p.policies,
+		"files that come back with less redundancy, because the policy has changed: %d; run 'dfs policy apply'": p.weaker,
 	} {
 		if n > 0 {
 			p.notes = append(p.notes, fmt.Sprintf(text, n))
@@ -188,7 +189,7 @@ func (p *planner) noteSurprises(d Difference, same bool, name string) error {
 		return nil
 	}
 	first, _, err := p.then.Extents(d.Old.Ino, 0, 1)
-	if len(first) > 0 && first[0].Chunk.Layout().Parity() < d.Old.Layout.Parity() {
+	if len(first) > 0 && first[0].Chunk.Layout().Parity() < max(d.Old.Layout.Parity(), p.raised) {
 		p.weaker++
 	}
 	return err
@@ -238,6 +239,9 @@ func (p *planner) find(snapshot uint64, at meta.Target) (d Difference, err error
 			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&meta.ModePerm)
 		}
 		if d.New != nil && d.New.IsDir() {
+			if p.raised = 0; old.Layout != d.New.Layout {
+				p.raised = d.New.Layout.Parity()
+			}
 			d.area, err = d.New.Area, p.noteOther(&old, d.New, at.Prefix(i).Path())
 		} else if err = p.growth.Move(p.now, row.Charge{}, chargeIn(&old, d.area)); err != nil {
 			return d, err

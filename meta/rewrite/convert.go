@@ -153,7 +153,7 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
 		if err == nil && dir {
-			if awaiting[ino] && !c.isSkipped(ino) {
+			if _, waits := awaiting[ino]; waits && !c.isSkipped(ino) {
 				folders = append(folders, ino)
 			}
 			return c.checkFolder(v, &attr)

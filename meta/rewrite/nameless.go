@@ -19,9 +19,17 @@ const namelessPatience = time.Minute
 
 var errNameless = errors.New("an S3 upload or O_TMPFILE file in this folder has begun with the old policy, and has no name yet: run the conversion again when it has ended")
 
-// awaitingNames returns the folders with such files that have another policy than they.
+// awaitingNames returns the folders with such files that have another policy than they. A removal may bring files
+// back to its folder, so that counts too, with the value true.
 func awaitingNames(v meta.View) (map[dfs.Ino]bool, error) {
 	folders := map[dfs.Ino]bool{}
+	removals, err := v.Removals()
+	if err != nil {
+		return nil, err
+	}
+	for _, j := range removals {
+		folders[j.Folder] = true
+	}
 	for after := dfs.Ino(0); ; {
 		page, err := v.Orphans(after, convertPage)
 		if err != nil || len(page) == 0 {
@@ -37,8 +45,8 @@ func awaitingNames(v meta.View) (map[dfs.Ino]bool, error) {
 				return nil, err
 			}
 			// The completion of a multipart upload copies parts that have another policy.
-			if folder != nil && folder.Layout != in.Layout && !folder.S3.Uploads {
-				folders[folder.Ino] = true
+			if folder != nil && folder.Layout != in.Layout && !folder.S3.Uploads && !folders[folder.Ino] {
+				folders[folder.Ino] = false
 			}
 		}
 	}
@@ -49,7 +57,13 @@ func (c *conversion) awaitNames(ctx context.Context, folders []dfs.Ino) error {
 	for end := time.Now().Add(namelessPatience); len(folders) > 0 && time.Now().Before(end) && wait.For(ctx, jobsRetry); {
 		err := c.jobs.group.Node().Frozen(func(v meta.View) error {
 			still, err := awaitingNames(v)
-			folders = slices.DeleteFunc(folders, func(folder dfs.Ino) bool { return !still[folder] })
+			folders = slices.DeleteFunc(folders, func(folder dfs.Ino) bool {
+				removes, waits := still[folder]
+				if removes { // a job always ends
+					end = time.Now().Add(namelessPatience)
+				}
+				return !waits
+			})
 			return err
 		})
 		if err != nil {

@@ -154,7 +154,7 @@ func (p *pruning) end(ctx context.Context) error {
 			op.Error = fmt.Sprintf("%s: the rest is back as %.100q, because its name is taken", why, op.Name)
 		}
 		if op.Shelter {
-			op.Error = fmt.Sprintf("%s: its folder is gone, so root finds the rest in %.100q in %.100q", why, op.Name, cmp.Or(path, "/"))
+			op.Error = fmt.Sprintf("%s: its folder is gone or has got a boundary, so root finds the rest in %.100q in %.100q", why, op.Name, cmp.Or(path, "/"))
 		}
 		op.Error = duty.CutText(op.Error)
 		if _, err = p.t.change(ctx, dfs.Cred{}, op); err == nil {

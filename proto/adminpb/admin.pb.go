@@ -7047,6 +7047,7 @@ type UntrashReply struct {
 	Refused       uint64                 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
 	Errno         uint32                 `protobuf:"varint,3,opt,name=errno,proto3" json:"errno,omitempty"`   // of the last refusal
 	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"` // of the next page; 0: there is none
+	Weaker        uint64                 `protobuf:"varint,5,opt,name=weaker,proto3" json:"weaker,omitempty"` // restored files and folders whose policy has less redundancy than their folder's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7105,6 +7106,13 @@ func (x *UntrashReply) GetErrno() uint32 {
 func (x *UntrashReply) GetCookie() uint64 {
 	if x != nil {
 		return x.Cookie
+	}
+	return 0
+}
+
+func (x *UntrashReply) GetWeaker() uint64 {
+	if x != nil {
+		return x.Weaker
 	}
 	return 0
 }
@@ -8518,12 +8526,13 @@ const file_admin_proto_rawDesc = "" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +
-	"\x06inodes\x18\x03 \x03(\x04R\x06inodes\"r\n" +
+	"\x06inodes\x18\x03 \x03(\x04R\x06inodes\"\x8a\x01\n" +
 	"\fUntrashReply\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x14\n" +
 	"\x05errno\x18\x03 \x01(\rR\x05errno\x12\x16\n" +
-	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"\x8a\x04\n" +
+	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12\x16\n" +
+	"\x06weaker\x18\x05 \x01(\x04R\x06weaker\"\x8a\x04\n" +
 	"\x05Quota\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.admin.v1.Quota.KindR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1b\n" +

@@ -44,6 +44,7 @@ var verdicts = map[dfs.Errno]error{
 	dfs.ENOSPC:      refusal(http.StatusInsufficientStorage, "InsufficientStorage", "The cluster is full: remove objects, or see 'dfs status'."),
 	dfs.EIO:         refusal(http.StatusInternalServerError, "InternalError", "The cluster cannot read or write these bytes: see 'dfs status'."),
 	object.Stays:    denied("This folder has rights, a quota or other settings of its own, or is the folder of a key or bucket: remove it on a mount."),
+	object.Foreign:  refusal(http.StatusServiceUnavailable, "ServiceUnavailable", "The folder has become a subvolume during this upload: send it again."),
 	object.Unmet:    apiError(s3err.ErrPreconditionFailed),
 	object.InTheWay: refusal(http.StatusConflict, "ObjectParentIsFile", "A file, symlink or device from a mount has a name that this key needs: rename or remove it."),
 }

@@ -250,6 +250,9 @@ func TestRestoreFailsForAFileThatIsPurgedMeanwhile(t *testing.T) {
 		for len(done) == 0 && errorOf(u.fs.Stat(t.Context(), "/top/d")) != nil {
 			time.Sleep(timesLag)
 		}
+		u.mentions(fmt.Sprint(c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+			return errorOf(admin.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: number}))
+		})), "is restoring files from this snapshot")
 		u.ok("purge", c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
 			return errorOf(admin.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte(deep + "/secret")}}))
 		}))

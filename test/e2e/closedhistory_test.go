@@ -141,3 +141,20 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 	h.run(0, failsWith("dfs snapshot restore box/a --at s --yes", "s3-f-a")+"dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a; dfs snapshot restore box/a --at s --yes",
 		failsWith("dfs purge -r s3://box/a/ --yes", "final slash")+"dfs purge -r s3://box/a --yes; test ! -e .dfs-snapshots/s/box/a/b")
 }
+
+func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
+	newHistory(t).run(0, "mkdir q d; dfs quota set q 1G; echo secret | tee s d/s; echo other >d/o; dfs snapshot create s; mv s d q; rm q/s q/d/s",
+		"dfs purge q/s --yes; dfs purge q/d/s --yes; sleep 1.1; cat .dfs-snapshots/s/d/o; test -z \"$(grep -r secret .dfs-snapshots/s .dfs-trash)\"")
+}
+
+// A deep tree takes a command for each level, so the job outlasts the next calls.
+func TestTrashOfATreeUnderRemovalStaysInItsFolder(t *testing.T) {
+	const start = "mkdir -p home/p/b/$(printf 'd/%.0s' $(seq 400)); echo secret >home/p/b/s; rm home/p/b/s; dfs remove home/p/b --yes; "
+	newHistory(t).run(0, start+"rmdir home/p; for i in $(seq 20); do dfs purge home/p/b/s --yes 2>said && break; grep 'still removing' said; done",
+		"test ! -s said || grep 'This removes' said; test ! -e .dfs-trash/b; test -d home/.dfs-trash/p/b; test ! -e home/.dfs-trash/p/b/s")
+}
+
+func TestRestoresSayThatFilesHaveLessRedundancyThanTheirFolder(t *testing.T) {
+	newHistory(t).run(0, "mkdir c; dfs policy set c copies=1; echo x | tee c/f c/g; dfs snapshot create s; rm c/?; dfs policy set c copies=2",
+		"dfs trash restore c/f 2>said; grep 'less redundancy' said; dfs snapshot restore c/g --at s --yes 2>said; grep 'less redundancy' said")
+}

@@ -77,6 +77,9 @@ rest, names that part, and fails.`,
 			if err == nil || u.sum.Restored > 0 {
 				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", command.Count(int(u.sum.Restored), "name"))
 			}
+			if u.sum.Weaker > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s came back with less redundancy than the folder above has today: see 'dfs policy apply'\n", command.Count(int(u.sum.Weaker), "name"))
+			}
 			if err == nil && u.sum.Refused > 0 {
 				err = fmt.Errorf("%s stayed in the trash: %w", command.Count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
 			}
@@ -488,7 +491,7 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 			return command.ByMount(path, err)
 		}
 		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)
-		list = list[n:]
+		list, u.sum.Weaker = list[n:], u.sum.Weaker+reply.Weaker
 	}
 	return nil
 }
