@@ -24,7 +24,31 @@ type NameInvalidator interface {
 //
 // The result is 0 if the Invalidator is no NameInvalidator.
 func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) time.Duration {
-	return fs.kernel.TellName(folder, name, ino, lease)
+	valid := fs.kernel.TellName(folder, name, ino, lease)
+	if fs.mayRefuseRoot(folder) { // afterwards, so that a chmod in between expires the name
+		return 0
+	}
+	return valid
+}
+
+// mayRefuseRoot reports whether a squashed root may lack the right to search a folder. The kernel lets root pass any name
+// that it has cached, so it must cache none there.
+func (fs *FS) mayRefuseRoot(folder dfs.Ino) bool {
+	const searchByAll = 0o111
+	if fs.Restrictions()&dfs.SquashRoot == 0 {
+		return false
+	}
+	fs.leases.Mu.Lock()
+	defer fs.leases.Mu.Unlock()
+	n := fs.leases.Entry(folder)
+	return n == nil || !n.Cached || n.Attr.IsDir() && (n.Attr.Mode&searchByAll != searchByAll || n.Attr.Flags&dfs.FlagAccessACL != 0)
+}
+
+// closeToRoot follows a change of permissions. It cannot wait, because the kernel has locked the folder for that change.
+func (fs *FS) closeToRoot(ino dfs.Ino) {
+	if fs.mayRefuseRoot(ino) {
+		fs.life.Tasks.Go(func() { fs.kernel.ExpireNames(ino) })
+	}
 }
 
 // NameLease names the lease on a folder, for TellName: it covers what the client finds out about
@@ -35,6 +59,9 @@ func (fs *FS) NameLease(folder dfs.Ino) uint64 { return fs.leases.NameLease(fold
 // kernel will use the new name: as long as it would have used the old one. lease is NameLease of
 // the new folder from before the rename.
 func (fs *FS) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) time.Duration {
+	if fs.mayRefuseRoot(newFolder) {
+		lease = 0 // so the name expires at once
+	}
 	return fs.kernel.NameMoved(folder, name, newFolder, newName, lease)
 }
 

@@ -95,6 +95,9 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 
 // SetXattr sets one extended attribute. flags are those of setxattr(2).
 func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string, value []byte, flags uint32) error {
+	if name == dfs.XattrAccessACL {
+		defer fs.closeToRoot(ino)
+	}
 	if name == dfs.XattrAccessACL && flags&^dfs.XattrKillSetgid == 0 && setPlainACL(ctx, fs, cred, ino, value) {
 		return nil
 	}

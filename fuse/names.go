@@ -119,7 +119,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 		return // no recall would expire the name
 	}
 	folder := fs.ino(node)
-	if folder.InSnapshot() && ino != 0 {
+	if folder.InSnapshot() && ino != 0 && fs.restrict&dfs.SquashRoot == 0 { // the kernel would let a squashed root pass
 		out.SetEntryTimeout(max(snapshotKeep, out.AttrTimeout()))
 		return
 	}

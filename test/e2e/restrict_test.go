@@ -150,4 +150,15 @@ func testSquashed(t *testing.T, name string, a, b *mount) {
 		t.Errorf("what it has made: %q, %v", got, err)
 	}
 	must(t, os.Remove(mine))
+	// The owner's calls must leave no name in the kernel by which root passes.
+	ann := filepath.Join(there, "open", "ann")
+	script := "mkdir -m 700 $0; mkdir $0/../late; echo s | tee $0/f $0/../late/f; cat $0/f $0/../late/f; chmod 700 $0/../late; sleep 0.5"
+	if out, err := exec.Command("setpriv", "--reuid=1000", "--regid=1000", "--clear-groups", "sh", "-ec", script, ann).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, path := range []string{filepath.Join(ann, "f"), filepath.Join(ann, "../late/f")} {
+		if got, err := os.ReadFile(path); !errors.Is(err, unix.EACCES) {
+			t.Errorf("%s: %q, %v, want EACCES", path, got, err)
+		}
+	}
 }
