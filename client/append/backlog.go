@@ -32,5 +32,8 @@ func (a *Appender) Behind(layout dfs.Layout) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := a.queues[layout]
-	return l != nil && l.records > 0 && l.queuedBytes+l.bytes > max(backlogMin, int(l.stored.bytes))
+	if l == nil || l.records == 0 && l.trouble != "" && !a.granting { // no servers take it, and the whole buffer may bridge that
+		return false
+	}
+	return l.queuedBytes+l.bytes > max(backlogMin, int(l.stored.bytes))
 }
