@@ -284,7 +284,7 @@ func flipAt(t *testing.T, name string, off int64) {
 }
 
 // TestServerThatIsAwayForLongIsReplaced: other servers take over the data of an absent server. When it is back
-// it may delete its copies. When all the first servers are gone, the data is still there.
+// it keeps only the copies of groups that return to it. When all the first servers are gone, the data is still there.
 func TestServerThatIsAwayForLongIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 4, RepairAfter: 2 * time.Second, ReportInterval: 500 * time.Millisecond})
@@ -322,10 +322,14 @@ func TestServerThatIsAwayForLongIsReplaced(t *testing.T) {
 	c.Restart("chunk-1")
 	c.Restart("chunk-2")
 	c.Restart("chunk-4")
-	c.Eventually("chunk-4 without what others have", func() error {
-		_, s := c.find("chunk-4")
-		if n := len(s.server.Store().Chunks()); n > 0 {
-			return fmt.Errorf("it has %d chunks", n)
+	c.Eventually("end of the surplus copies", func() error {
+		copies := map[dfs.ChunkID]int{}
+		for _, s := range c.chunks {
+			for _, id := range s.server.Store().Chunks() {
+				if copies[id]++; copies[id] > id.Layout().Width() {
+					return fmt.Errorf("chunk %v has a surplus copy", id)
+				}
+			}
 		}
 		return nil
 	})
