@@ -17,6 +17,7 @@ type Memo struct {
 	trashRules map[dfs.Ino]TrashRule
 	quotas     map[QuotaID]bool
 	removing   map[dfs.Ino]bool // the folders of removals; nil: not read yet
+	moves      map[uint64]bool  // the keys that MoveTable may have; nil: not read yet
 	opened     openedAreas
 	reaped     reapMark
 	joined     joinMarks

@@ -7,47 +7,54 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
-	"dfs/meta/trail"
 )
 
 // Across a border, mv(1) copies a folder and removes it. Its user cannot tell that from a rename, and expects a private
 // target to close the old versions too. So the copy becomes the heir of its source, as a restored folder does. The state
-// knows the copy by its name: the same session has just been refused a rename to it.
+// knows the copy by its name: the same session has just been refused a rename to it. The copy of a file continues its
+// source as a restored file does, so that a purge takes both.
 
 // moveSlots bounds MoveTable, where a note stays if no copy follows. It has to last only until mv's next call.
 const moveSlots = 1 << 16
 
 // moveNote reads the entry for a name. If that is about this name, its value is the prefix, and then the source.
 func (tx *tx) moveNote(dir *row.Inode, name string) (e Entry, prefix []byte, err error) {
-	hash := tx.v.Hash(name)
+	hash, prefix := tx.v.Hash(name), make([]byte, 0, 4*8)
 	for _, n := range [...]uint64{uint64(tx.c.Session), uint64(dir.Ino), hash} {
 		prefix = binary.BigEndian.AppendUint64(prefix, n)
 	}
-	e, err = tx.v.Entry(MoveTable, (hash+uint64(dir.Ino))%moveSlots)
+	if tx.memo.moves == nil {
+		used := map[uint64]bool{}
+		if err := tx.v.EachEntry(MoveTable, 0, func(e Entry) (bool, error) { used[e.Key] = true; return true, nil }); err != nil {
+			return e, nil, err
+		}
+		tx.memo.moves = used
+	}
+	if e = (Entry{Table: MoveTable, Key: (hash + uint64(dir.Ino)) % moveSlots}); tx.memo.moves[e.Key] {
+		e, err = tx.v.Entry(MoveTable, e.Key)
+	}
 	return e, prefix, err
 }
 
 func (tx *tx) followsMoves(in *row.Inode) bool {
-	return in.IsDir() && tx.memo.level >= TrustLevel && tx.memo.Newest() != 0
+	return (in.IsDir() || in.IsFile()) && tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&dfs.RuleTrash != 0)
 }
 
-// expectCopy notes a rename that fails with EXDEV. These are the only rows that a refused operation writes.
+// expectCopy notes a rename that fails with EXDEV. It is the only row that a refused operation writes.
 func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
-	if source.IsFile() { // a purge of the new name has to find it
-		return tx.changeTrail(source, func(t *trail.Trail, _ bool) (bool, error) {
-			t.Drop(dir.Ino, name)
-			return tx.addPlace(t, dir, name)
-		})
-	}
 	if !tx.followsMoves(source) {
 		return nil
 	}
 	e, prefix, err := tx.moveNote(dir, name)
 	e.Revision, e.Value = e.Revision+1, binary.BigEndian.AppendUint64(prefix, uint64(source.Ino))
-	return cmp.Or(err, tx.putEntry(&e))
+	if err != nil {
+		return err
+	}
+	tx.memo.moves[e.Key] = true
+	return tx.putEntry(&e)
 }
 
-// inheritMoved makes a new folder the heir of the one that mv is copying to its name, if any.
+// inheritMoved makes a new inode the heir of the one that mv is copying to its name, if any.
 func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
 	if !tx.followsMoves(in) {
 		return nil
@@ -57,10 +64,10 @@ func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
 		return err
 	}
 	source, err := tx.v.InodeRow(ino)
-	if source == nil || source.Nlink == 0 || !source.IsDir() {
+	if source == nil || source.Nlink == 0 && source.Trashed == 0 || source.Type() != in.Type() {
 		return err
 	}
-	return tx.inherit(in, source)
+	return cmp.Or(tx.inherit(in, source), tx.noteOrigin(in, source, dir, name))
 }
 
 // takeMoved returns what is being moved to a name: the top of a tree by its note, and the rest by the source of its parent.

@@ -272,10 +272,14 @@ func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
 	default:
 		err = tx.remove(old, 0)
 	}
-	if err != nil {
-		return Reply{}, err
+	var rep Reply
+	if err == nil {
+		rep, err = tx.untrash(in, o.NewParent, o.NewName, false)
 	}
-	return tx.untrash(in, o.NewParent, o.NewName, false)
+	if to, _ := tx.v.InodeRow(o.NewParent); err == dfs.EXDEV && to != nil { // the refusal has just read it
+		err = cmp.Or(tx.expectCopy(in, to, o.NewName), err)
+	}
+	return rep, err
 }
 
 // Untrash gives an inode of the trash its name again, with the rights of the command. A folder comes back empty, and

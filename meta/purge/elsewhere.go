@@ -27,7 +27,11 @@ const predecessor = math.MaxUint64 - 1
 // notePredecessor finds that out for a file that only its copies have brought in.
 func (s *search) notePredecessor(ino dfs.Ino, copied int64) error {
 	last, err := s.v.Latest(ino)
-	if last.Inode != nil && last.Ctime.Time().UnixNano() <= copied {
+	if last.Inode == nil {
+		return err
+	}
+	moved := last.Area != s.home.area && last.Mtime.Time().UnixNano() <= copied // mv removes its source only after the copy
+	if moved || last.Ctime.Time().UnixNano() <= copied {
 		s.seen[ino] = predecessor
 	}
 	return err
@@ -67,8 +71,9 @@ func (x Stray) Path(v meta.View) (string, error) {
 
 // home is where the target is today. The search also follows a folder above the target that has been renamed.
 type home struct {
-	way map[dfs.Ino]bool // the folders that lead there
-	top dfs.Ino          // the target itself; 0: it is gone
+	way  map[dfs.Ino]bool // the folders that lead there
+	top  dfs.Ino          // the target itself; 0: it is gone
+	area dfs.Ino          // of the last folder on the way that exists
 }
 
 func homeOf(v meta.View, place meta.Target) home {
@@ -79,6 +84,7 @@ func homeOf(v meta.View, place meta.Target) home {
 	for _, name := range place.Names() {
 		next, _ := v.Lookup(dfs.Cred{}, h.top, name) // an error only makes more files strays
 		h.top, h.way[next.Ino] = next.Ino, true
+		h.area = cmp.Or(next.Area, h.area)
 	}
 	return h
 }

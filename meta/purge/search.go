@@ -16,7 +16,6 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
-	"dfs/meta/row"
 	"dfs/meta/trail"
 	"dfs/object"
 )
@@ -114,22 +113,6 @@ func (s *search) removal() (uint64, error) {
 	return 0, err
 }
 
-// readSource adds the folder that mv has copied across a border to make this one, and has removed.
-func (s *search) readSource(at visit, versions [][]uint64) error {
-	in, err := s.v.InodeRow(at.folder)
-	if in == nil && err == nil && len(versions) > 0 {
-		in, err = s.v.At(versions[0][0]).InodeRow(at.folder)
-	}
-	if in == nil || in.Descent.Source == 0 {
-		return meta.FailureOf(err)
-	}
-	spans, err := s.v.Spans(in.Descent.Source, math.MaxInt)
-	if n := len(spans); n > 0 && spans[n-1].Area != in.Area && (!spans[n-1].Named || spans[n-1].UpTo != row.AnySnapshot) {
-		s.add(in.Descent.Source, true, at.rest, s.until[at])
-	}
-	return err
-}
-
 // WasBelow reports whether a snapshot is of a folder that lay at or below a target then.
 func WasBelow(s *meta.Snapshot, place meta.Target) bool {
 	return place.Top != "" && s.Area != 0 && strings.HasPrefix(s.Path+"/", strings.TrimSuffix(place.Path(), "/")+"/")
@@ -193,7 +176,6 @@ func (s *search) read(at visit) error {
 	if s.away = false; err == nil && s.until[at] == trail.Now {
 		s.away, err = s.home.lacks(s.v, at.folder)
 	}
-	err = cmp.Or(err, s.readSource(at, versions))
 	for _, name := range names {
 		s.readMoved(at, name, rest)
 		err = cmp.Or(err, s.readPresent(at, name, rest))

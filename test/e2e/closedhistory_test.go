@@ -143,8 +143,10 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 }
 
 func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
-	newHistory(t).run(0, "mkdir q d; dfs quota set q 1G; echo secret | tee s d/s; echo other >d/o; dfs snapshot create s; mv s d q; rm q/s q/d/s",
-		"dfs purge q/s --yes; dfs purge q/d/s --yes; sleep 1.1; cat .dfs-snapshots/s/d/o; test -z \"$(grep -r secret .dfs-snapshots/s .dfs-trash)\"")
+	newHistory(t).run(0, "mkdir q r d; dfs quota set q 1G; dfs quota set r 1G; echo secret | tee s t old d/s; echo other >d/o; dfs snapshot create s",
+		"rm t; mv s old d .dfs-trash/t q; mv q/s r; mv q/d/s q/d/g; rm r/s q/d/g q/t q/old",
+		failsWith("dfs purge old --yes", "other-paths")+"dfs purge old --yes --other-paths; for f in r/s q/d/g q/t; do dfs purge $f --yes; done",
+		`sleep 1.1; cat .dfs-snapshots/s/d/o; test -z "$(grep -r secret .dfs-snapshots/s .dfs-trash q/.dfs-trash r/.dfs-trash)"`)
 }
 
 // A deep tree takes a command for each level, so the job outlasts the next calls.
