@@ -36,7 +36,7 @@ func fillAttr(out *gofuse.Attr, a *dfs.Attr) {
 func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder uint64, name string, a *dfs.Attr, lease uint64) {
 	fs.fillEntry(out, entry{folder, name}, a)
 	fs.client.Activity().Named(a.Ino, fs.ino(folder), name)
-	fs.keepName(out, folder, name, a.Ino, lease, 0, false)
+	fs.keepName(out, folder, name, a.Ino, lease, nil)
 }
 
 // fillEntry fills in an inode, and reports whether the kernel may know it already. e is empty for a lookup by handle.

@@ -21,7 +21,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	if errors.Is(err, dfs.ENOENT) {
 		// The kernel caches an absent name under the folder's lock. If it had the name before, it
 		// asks again.
-		if fs.keepName(out, header.NodeId, name, 0, lease, 0, false); out.EntryTimeout() > 0 {
+		if fs.keepName(out, header.NodeId, name, 0, lease, nil); out.EntryTimeout() > 0 {
 			return gofuse.OK // with node 0, which means that the name is absent
 		}
 	}
@@ -41,9 +41,12 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 			return gofuse.OK
 		}
 	}
-	again := fs.fillEntry(out, e, &attr)
+	var again *gofuse.InHeader
+	if fs.fillEntry(out, e, &attr) {
+		again = header
+	}
 	fs.client.Activity().Named(attr.Ino, folder, name)
-	fs.keepName(out, header.NodeId, name, attr.Ino, lease, header.Pid, again)
+	fs.keepName(out, header.NodeId, name, attr.Ino, lease, again)
 	return gofuse.OK
 }
 

@@ -112,9 +112,8 @@ func WriteNotifications(device int, msg []byte) {
 }
 
 // keepName sets how long the kernel may use a name without a request. ino is what the name leads
-// to, 0 if it is absent. again says that the kernel may have the name already. thread is the one
-// that gets the reply.
-func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, ino dfs.Ino, lease uint64, thread uint32, again bool) {
+// to, 0 if it is absent. again is the request if the kernel may have the name already, else nil.
+func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, ino dfs.Ino, lease uint64, again *gofuse.InHeader) {
 	if isStandIn(node) {
 		return // no recall would expire the name
 	}
@@ -123,11 +122,11 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 		out.SetEntryTimeout(max(snapshotKeep, out.AttrTimeout()))
 		return
 	}
-	if !fs.kernel.names.Load() || again && (thread == 0 || !procfs.IsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
+	if !fs.kernel.names.Load() || again != nil && (again.Pid == 0 || !procfs.IsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
 	}
-	if again {
-		fs.takers.Add(thread, folder) // before TellName, so that ExpireNames finds it
+	if again != nil {
+		fs.takers.Add(again.Pid, again.Unique, folder) // before TellName, so that ExpireNames finds it
 	}
 	t := fs.client.TellName(folder, name, ino, lease)
 	if t > 0 && fs.state != nil && fs.state.names != nil && !fs.state.names.add(fs.client.Clock(), t, folder, name) {
@@ -135,8 +134,8 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 	}
 	if t > 0 {
 		out.SetEntryTimeout(t)
-	} else if again {
-		fs.takers.Remove(thread)
+	} else if again != nil {
+		fs.takers.Remove(again.Pid)
 	}
 }
 

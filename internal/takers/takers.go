@@ -31,8 +31,10 @@ type takersStripe struct {
 
 // taking is a reply on its way to a thread.
 type taking struct {
-	folder dfs.Ino
-	at     time.Time
+	folder  dfs.Ino
+	at      time.Time
+	request uint64
+	sent    bool // the kernel has the reply, and has woken the thread
 }
 
 // Late is how late a thread may take a reply over on a busy machine.
@@ -49,7 +51,7 @@ func (t *Set) stripe(thread uint32) *takersStripe {
 }
 
 // Add notes that a thread is about to get a reply about a name in a folder.
-func (t *Set) Add(thread uint32, folder dfs.Ino) {
+func (t *Set) Add(thread uint32, request uint64, folder dfs.Ino) {
 	s := t.stripe(thread)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,7 +62,7 @@ func (t *Set) Add(thread uint32, folder dfs.Ino) {
 	if _, is := s.of[thread]; !is {
 		t.count.Add(1)
 	}
-	s.of[thread] = taking{folder, now}
+	s.of[thread] = taking{folder: folder, at: now, request: request}
 	if len(s.of)%64 == 0 { // a thread may end without another request
 		for id, old := range s.of {
 			if now.Sub(old.at) > takingMax {
@@ -85,6 +87,20 @@ func (t *Set) Remove(thread uint32) {
 	}
 }
 
+// Sent notes that the kernel has got the reply to a request.
+func (t *Set) Sent(thread uint32, request uint64) {
+	if t.count.Load() == 0 {
+		return
+	}
+	s := t.stripe(thread)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if reply, is := s.of[thread]; is && reply.request == request {
+		reply.sent = true
+		s.of[thread] = reply
+	}
+}
+
 // of lists the threads with replies about names in a folder.
 func (t *Set) of(folder dfs.Ino) map[uint32]taking {
 	out := map[uint32]taking{}
@@ -101,12 +117,13 @@ func (t *Set) of(folder dfs.Ino) map[uint32]taking {
 	return out
 }
 
-// isTaking reports whether a thread has sent no request since that reply.
-func (t *Set) isTaking(thread uint32, reply taking) bool {
+// isTaking reports whether a thread has sent no request since that reply, and whether the kernel has the reply.
+func (t *Set) isTaking(thread uint32, reply taking) (is, sent bool) {
 	s := t.stripe(thread)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.of[thread] == reply
+	now, is := s.of[thread]
+	return is && now.request == reply.request, now.sent
 }
 
 const (
@@ -123,7 +140,7 @@ func (t *Set) Wait(ctx context.Context, folder dfs.Ino) {
 	for thread, reply := range t.of(folder) {
 		before, _ := procfs.StateOf(thread) // if the thread has ended, movedOn finds that out
 		for pause := range wait.Backoff(takingPoll, takingPollMax) {
-			if !t.isTaking(thread, reply) || movedOn(thread, time.Since(reply.at), before) || !wait.For(ctx, pause) {
+			if is, sent := t.isTaking(thread, reply); !is || movedOn(thread, time.Since(reply.at), sent, before) || !wait.For(ctx, pause) {
 				break
 			}
 		}
@@ -135,7 +152,7 @@ const takingRun = time.Millisecond
 
 // movedOn reports whether a thread does something else than wait for a reply or take it over. since
 // is the time since the reply, and before is the thread's state at first sight.
-func movedOn(thread uint32, since time.Duration, before procfs.State) bool {
+func movedOn(thread uint32, since time.Duration, sent bool, before procfs.State) bool {
 	now, err := procfs.StateOf(thread)
 	switch {
 	case err != nil:
@@ -153,7 +170,7 @@ func movedOn(thread uint32, since time.Duration, before procfs.State) bool {
 			return true
 		}
 		where, _ := procfs.Read(thread, "wchan") // an ordinary user may not look at other users' threads
-		return now.Letter == 'S' && len(where) > 1 && !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse"))
+		return now.Letter == 'S' && len(where) > 1 && (sent || !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse")))
 	}
 	return false
 }

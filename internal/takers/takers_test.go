@@ -38,7 +38,7 @@ func TestThreadsThatMovedOnHaveTakenTheReplyOver(t *testing.T) {
 	}
 	var answers Set
 	for what, thread := range map[string]int{"asleep": sleeper.Process.Pid, "computing": <-tids, "gone": gone.Process.Pid} {
-		answers.Add(uint32(thread), 3)
+		answers.Add(uint32(thread), 1, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		answers.Wait(ctx, 3)
 		if ctx.Err() != nil {
@@ -46,7 +46,7 @@ func TestThreadsThatMovedOnHaveTakenTheReplyOver(t *testing.T) {
 		}
 		cancel()
 	}
-	answers.Add(uint32(os.Getpid()), 4)
+	answers.Add(uint32(os.Getpid()), 1, 4)
 	answers.Remove(uint32(os.Getpid()))
 	if left := answers.of(4); len(left) != 0 {
 		t.Errorf("a thread that asks for something else has not taken its answer: %v", left)

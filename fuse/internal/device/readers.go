@@ -24,8 +24,9 @@ type Readers struct {
 	FD       int
 	Protocol *gofuse.ProtocolServer
 	Logger   *slog.Logger
-	Ended    func() // called when the connection has ended
-	spare    int    // the most readers that wait for a request
+	Ended    func()                             // called when the connection has ended
+	Replied  func(thread uint32, unique uint64) // called when the kernel has a reply; may be nil
+	spare    int                                // the most readers that wait for a request
 	Buffers  *RequestBuffers
 	Inbox    *Inbox        // nil: the kernel can send requests again
 	Backlog  [][]byte      // requests of earlier processes in the inbox
@@ -218,12 +219,15 @@ func (s *Readers) read(x *exchange) {
 }
 
 func (s *Readers) answer(x *exchange) {
-	unique, _ := UniqueOf(x.header().Unique)
+	h := *x.header() // the answer frees it
+	unique, _ := UniqueOf(h.Unique)
 	if err := x.answer(s.FD, s.Protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
 		s.Logger.Warn("the kernel refuses a reply", "err", err)
 	}
 	if !s.Muted.Load() {
-		s.Receipts.End(unique)
+		if s.Receipts.End(unique); s.Replied != nil {
+			s.Replied(h.Pid, h.Unique)
+		}
 	}
 }
 
