@@ -224,6 +224,7 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *estate.File) er
 	defer cancel()
 	in := e.fs.use(ino)
 	defer in.release()
+	e.fs.grants.Uncovered.Store(true)
 	return in.writeLeft(ctx, left)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"dfs"
 	"dfs/client/internal/data"
@@ -126,9 +127,18 @@ func (in *inode) holesLocked(s data.Span) (holes []data.Span, unknown int64) {
 	return holes, unknown
 }
 
+// uncoveredWait bounds the write-back before the first grant after a takeover.
+const uncoveredWait = 5 * time.Second
+
 // findRoom gets what a write lacks. It returns the part of p to try again, which is shorter if the quota has no more.
 // It fails with EDQUOT when not even the first byte fits.
 func (in *inode) findRoom(ctx context.Context, lack *lack, p []byte) ([]byte, error) {
+	if g := in.fs.grants; g.Uncovered.Load() {
+		ctx, cancel := context.WithTimeout(ctx, uncoveredWait)
+		_ = in.fs.writeBack(ctx, false) // a file without its servers must not stop the others
+		cancel()
+		g.Uncovered.Store(false)
+	}
 	// It asks for the whole write, because the leader may recall the present grant to make room.
 	got, err := in.fs.grants.AskGrant(ctx, lack.account, dfs.Use{Bytes: data.LengthOf(lack.holes)})
 	switch {

@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -18,6 +19,8 @@ type Grants struct {
 	life   *life.Life
 	link   *session.Link
 	leases *lease.Table
+	// Uncovered says that a takeover has left dirty bytes which no grant covers, so the leader would promise their room again.
+	Uncovered atomic.Bool
 
 	of     map[dfs.Account]*Grant
 	number uint64 // of the last RETURN_GRANTS
