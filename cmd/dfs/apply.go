@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/client"
@@ -246,15 +248,17 @@ func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where 
 	if err != nil {
 		return err
 	}
-	a := &applying{cmd: cmd, fs: fs, reported: time.Now(), view: &applyView{Schema: "dfs.policy.apply/v1", Path: path}}
-	if where.Type == "folder" {
-		err = a.folder(cmd.Context(), dfs.Ino(where.Ino))
-	} else {
-		var l dfs.Layout
-		if l, err = g.policyOver(cmd.Context(), path, fromRoot); err == nil {
-			err = a.file(cmd.Context(), dfs.Ino(where.Ino), l)
+	a := &applying{cmd: cmd, fs: fs, reported: time.Now()}
+	err = g.AdminStream(cmd.Context(), path, func(ctx context.Context, admin adminpb.AdminClient) error {
+		if a.admin, a.view = admin, (&applyView{Schema: "dfs.policy.apply/v1", Path: path}); where.Type == "folder" {
+			return a.folder(ctx, dfs.Ino(where.Ino))
 		}
-	}
+		l, err := g.policyOver(ctx, path, fromRoot)
+		if err != nil {
+			return err
+		}
+		return a.file(ctx, dfs.Ino(where.Ino), l)
+	})
 	if err = errors.Join(err, fs.Close()); err != nil {
 		return err
 	}
@@ -265,6 +269,7 @@ func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where 
 type applying struct {
 	cmd      *cobra.Command
 	fs       *client.FS
+	admin    adminpb.AdminClient
 	reported time.Time
 	view     *applyView
 }
@@ -319,7 +324,21 @@ func (a *applying) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) err
 	} else if err != nil {
 		return err
 	}
-	if attr.Layout != layout {
+	differs := attr.Layout != layout
+	// The conversion of a clone moves shared data, and leaves this file's policy as it is.
+	for req, more := (&adminpb.WhereRequest{Ino: uint64(ino), Limit: command.WhereMax}), attr.Alloc > 0; more && !differs; {
+		reply, err := a.admin.Where(ctx, req)
+		if status.Code(err) == codes.PermissionDenied { // a mount's certificate sees only the policy
+			break
+		} else if err != nil {
+			return err
+		}
+		for _, e := range reply.Extents {
+			req.Off, differs = e.Off+uint64(e.Len), differs || dfs.ChunkID(e.Chunk).Layout() != layout
+		}
+		more = reply.More && len(reply.Extents) > 0
+	}
+	if differs {
 		a.view.Changed++
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
@@ -25,6 +26,9 @@ type conversion struct {
 	jobs  *Jobs
 	mover Mover
 	saved time.Time // the last save
+
+	searching turn.Mutex             // held over reads
+	safest    map[dfs.Ino]dfs.Layout // see safestLayouts; nil: not needed yet
 
 	mu   sync.Mutex
 	job  meta.Job
@@ -291,8 +295,8 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 			break
 		}
 		for _, m := range p.files {
-			k, err := storageOf(read, m.ino, m.layout)
-			switch {
+			layout, k, err := c.target(ctx, read, m)
+			switch m.layout = layout; {
 			case err != nil:
 				return nil, err
 			case k.as && k.links > 1:
@@ -319,7 +323,7 @@ func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 			return total, err
 		}
 		for _, m := range p.files {
-			k, err := storageOf(c.jobs.group.Node().LocalRead, m.ino, m.layout)
+			_, k, err := c.target(ctx, c.jobs.group.Node().LocalRead, m)
 			if err != nil {
 				return 0, err
 			}
@@ -346,7 +350,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	k, err := storageOf(c.jobs.group.Node().LocalRead, ino, layout)
+	layout, k, err := c.target(ctx, c.jobs.group.Node().LocalRead, member{ino, layout})
 	if err != nil {
 		return err
 	}

@@ -108,6 +108,8 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer
 		found := []member{{c.now().Ino, c.now().Layout}}
 		if found[0].layout == 0 {
 			found, err = c.misplaced(ctx, v)
+		} else {
+			found[0].layout, _, err = c.target(ctx, func(fn func(meta.View) error) error { return fn(v) }, found[0])
 		}
 		for i := 0; i < len(found) && err == nil; i++ {
 			m, shares := found[i], false

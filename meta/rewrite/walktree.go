@@ -65,9 +65,10 @@ func nextPart(read reading, places []meta.Place) (*part, error) {
 
 // storage compares how a file is stored with a layout.
 type storage struct {
-	other uint64 // bytes in other layouts
-	as    bool   // there are none, and new bytes get the layout
-	links uint32 // names of the file
+	other  uint64     // bytes in other layouts
+	as     bool       // there are none, and new bytes get the layout
+	links  uint32     // names of the file
+	layout dfs.Layout // of its new bytes
 }
 
 // storageOf compares how a file is stored with a layout.
@@ -78,7 +79,7 @@ func storageOf(read reading, ino dfs.Ino, layout dfs.Layout) (k storage, err err
 			if err != nil {
 				return err
 			}
-			k.as, k.links = attr.Layout == layout, attr.Nlink
+			k.as, k.links, k.layout = attr.Layout == layout, attr.Nlink, attr.Layout
 			var list []dfs.Extent
 			list, more, err = v.Extents(ino, off, extentsLook)
 			for _, e := range list {

@@ -280,3 +280,20 @@ func TestConversionOverlooksNoFileThatGetsItsNameLate(t *testing.T) {
 		is(u, "the layouts", fmt.Sprint(c.layoutsOf("/dir/f")), fmt.Sprint(map[dfs.Layout]bool{ec: true}))
 	})
 }
+
+func TestConversionLeavesAHardLinkItsRedundancy(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		scratch := u.mkdir(dfs.RootIno, "scratch")
+		u.writeFile("/f", content(1, 1000))
+		u.ok("link", errorOf(u.fs.Link(t.Context(), root, u.find(dfs.RootIno, "f"), scratch, "f")))
+		one, _ := dfs.ParseLayout("copies=1")
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, scratch, one))
+		for _, path := range []string{"/scratch", "/"} {
+			is(u, "converted files", c.jobIs(c.startJob(path), "done").Changed, 0)
+		}
+		u.unlink(dfs.RootIno, "f")
+		u.ok("sync", u.fs.Sync(t.Context()))
+		is(u, "converted files without the other name", c.jobIs(c.startJob("/scratch"), "done").Changed, 1)
+	})
+}

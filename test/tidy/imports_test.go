@@ -69,7 +69,7 @@ var table = []row{
 	{"meta/quota", ". meta/query meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
 	{"meta/history", ". meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
-	{"meta/rewrite", ". meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/wait internal/pace"},
+	{"meta/rewrite", ". meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
 	{"meta/certs", ". meta/guard auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/objects", ". meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
 	{"meta/volumes", ". auth meta meta/area meta/certs meta/duty meta/group meta/history meta/lease meta/quota meta/repair meta/trees rpc proto/chunkpb proto/metapb proto/volumepb internal/input internal/wait"},
