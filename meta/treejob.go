@@ -259,6 +259,7 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 		tx.c.Cred = dfs.Cred{}
 		j.State, j.Error = cmp.Or(j.Stop, JobFailed), o.Error
 	}
+	tx.v.unprotected = tx.v.unprotected && !whole
 	dir, b, err := tx.freeName(o.Folder, o.Name, top.IsDir())
 	if err == nil {
 		err = tx.mayOutdo(dir, o.Name, top.Mode)
