@@ -160,3 +160,14 @@ func TestRestoresSayThatFilesHaveLessRedundancyThanTheirFolder(t *testing.T) {
 	newHistory(t).run(0, "mkdir c; dfs policy set c copies=1; echo x | tee c/f c/g; dfs snapshot create s; rm c/?; dfs policy set c copies=2",
 		"dfs trash restore c/f 2>said; grep 'less redundancy' said; dfs snapshot restore c/g --at s --yes 2>said; grep 'less redundancy' said")
 }
+
+func TestTrashRestoreTakesAllVersionsOfAFolder(t *testing.T) {
+	const queue = "for n in 1 2 3; do mkdir -p $d/in/q; echo $n | tee $d/in/q/$n $d/in/same; rm -r $d/in; done; "
+	const whole = "; cat $d/in/q/1 $d/in/q/2 $d/in/q/3; grep 3 $d/in/same"
+	newHistory(t).run(0, "d=a; "+queue+"dfs trash restore a --all"+whole, "d=b; "+queue+"dfs trash restore b/in --since 10m"+whole)
+}
+
+func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {
+	newHistory(t).run(0, "mkdir d; for db in hot spent; do echo x | tee d/$db-journal d/$db; done; touch -d '1 hour ago' d/hot; rm d/*-journal; rm -r d",
+		"dfs trash restore d 2>said; grep 'look like.*spent-journal' said; test ! -e d/spent-journal; cat d/spent d/hot d/hot-journal")
+}

@@ -22,6 +22,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/machine"
+	"dfs/meta/leftout"
 	"dfs/proto/adminpb"
 )
 
@@ -35,7 +36,7 @@ const (
 
 func newTrashRestore(g *verbs) *cobra.Command {
 	var since string
-	var yes, dryRun, newReaders bool
+	var yes, dryRun bool
 	u := &untrashing{g: g}
 	cmd := &cobra.Command{
 		Use:   "restore PATH",
@@ -53,13 +54,12 @@ rest, names that part, and fails.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
+			u.wide = u.all || since != ""
 			if err := u.plan(ctx, args[0], since); err != nil {
 				return err
 			}
-			for i := 0; i < len(u.steps) && !newReaders; i++ {
-				if err := u.steps[i].checkReaders(g.Mount.Point); err != nil {
-					return err
-				}
+			if err := u.checkReaders(); err != nil {
+				return err
 			}
 			if u.say(cmd, dryRun); dryRun {
 				return u.leftOut()
@@ -70,10 +70,7 @@ rest, names that part, and fails.`,
 					return err
 				}
 			}
-			var err error
-			for i := 0; err == nil && i < len(u.steps); i++ {
-				err = u.put(ctx, u.steps[i])
-			}
+			err := u.putAll(ctx, args[0], since)
 			if err == nil || u.sum.Restored > 0 {
 				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", command.Count(int(u.sum.Restored), "name"))
 			}
@@ -90,7 +87,7 @@ rest, names that part, and fails.`,
 	cmd.Flags().BoolVar(&u.all, "all", false, "bring back each missing name below a folder, also journals and locks")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list what would come back")
-	newReadersFlag(cmd, &newReaders)
+	newReadersFlag(cmd, &u.newReaders)
 	return cmd
 }
 
@@ -104,6 +101,13 @@ type untrashing struct {
 	left    map[obstacle][]string // what belongs to the removal, and cannot come back
 	warning string
 	sum     adminpb.UntrashReply
+
+	newReaders bool
+	wide       bool          // more than one removal comes back
+	more       bool          // another round has to follow
+	again      bool          // this is such a round
+	earlier    []string      // where the trash has folders of the path itself
+	skipped    leftout.Names // temporary files of the removal
 }
 
 // step brings entries of one trash back into a folder.
@@ -149,13 +153,15 @@ func (u *untrashing) entries(ctx context.Context, folder string) (list []*remove
 // A removed folder that has been made again gets a step of its own.
 func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*removed, error) {
 	list, err := u.entries(ctx, cmp.Or(from, folder))
-	newest := map[string]*removed{}
+	newest, older, trash := map[string]*removed{}, map[string][]*removed{}, cmp.Or(from, command.TrashIn(folder))
 	var unseen []*removed
 	for _, e := range list {
 		if later := newest[e.name]; e.name == "" {
 			e.obstacle, unseen = ofOthers, append(unseen, e)
 		} else if later == nil {
 			newest[e.name] = e
+		} else if e.isDir() && u.wide {
+			older[e.name] = append(older[e.name], e)
 		} else if born := time.Unix(0, later.BornNanos); !later.isDir() && born.After(e.at) && later.at.Sub(born) < removalGap {
 			later.temporary = true // it comes and goes
 		}
@@ -163,26 +169,28 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 	list = unseen
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		e, path := newest[name], filepath.Join(folder, name)
-		entry := filepath.Join(cmp.Or(from, command.TrashIn(folder)), string(e.Name))
+		entry := filepath.Join(trash, string(e.Name))
 		var now unix.Statx_t
 		if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &now) == nil {
 			// A file that is older than the removal has replaced the entry, as when an editor saves. That is no loss.
 			replaced := from == "" && now.Mask&unix.STATX_BTIME != 0 && !time.Unix(now.Btime.Sec, int64(now.Btime.Nsec)).After(e.at)
-			if e.isDir() && now.Mode&unix.S_IFMT == unix.S_IFDIR {
-				err = cmp.Or(err, u.fill(ctx, e, path, entry))
-				if u.steps = append(u.steps, step{path, entry, e.below}); e.closed {
-					e.obstacle, list = ofOthers, append(list, e)
-				}
-			} else if e.isDir() || !replaced && !u.all {
+			isDir, folders := now.Mode&unix.S_IFMT == unix.S_IFDIR, older[name]
+			if e.isDir() && isDir {
+				folders = append([]*removed{e}, folders...)
+			} else if (e.isDir() || !replaced && !u.all) && !u.again {
 				e.obstacle, list = nameTaken, append(list, e)
+			}
+			for i := 0; isDir && i < len(folders); i++ {
+				old := folders[i]
+				entry := filepath.Join(trash, string(old.Name))
+				err = cmp.Or(err, u.fill(ctx, old, path, entry))
+				if u.steps = append(u.steps, step{path, entry, old.below}); old.closed {
+					old.obstacle, list = ofOthers, append(list, old)
+				}
 			}
 			continue
 		}
-		for _, end := range []string{"-journal", "-wal", "-shm"} {
-			if file, is := strings.CutSuffix(path, end); is && machine.Exists(file) {
-				e.temporary = true // SQLite would apply it to a database that has gone on
-			}
-		}
+		e.temporary, u.more = e.temporary || isSpentJournal(e, folder, trash, newest), u.more || len(older[name]) > 0
 		if list = append(list, e); e.isDir() && err == nil {
 			err = u.fill(ctx, e, path, entry)
 		}
@@ -212,6 +220,8 @@ func (u *untrashing) search(ctx context.Context, folder, trash string, names []s
 		var rest []*removed
 		if entry := filepath.Join(trash, string(e.Name)); len(names) > 1 {
 			rest, err = u.search(ctx, entry, entry, names[1:])
+		} else if e.isDir() && u.wide {
+			u.earlier = append(u.earlier, entry)
 		}
 		if found := append([]*removed{e}, rest...); len(found) == len(names) && isNewer(found, best) {
 			best = found
@@ -293,6 +303,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 	case last == nil:
 		err = fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", path)
 	case last.isDir():
+		u.more = len(u.earlier) > 1
 		u.steps, err = []step{s}, u.fill(ctx, last, path, entry)
 	default:
 		u.steps, u.warning = []step{s}, u.staleText(ctx, folder, entry, last)
@@ -310,15 +321,21 @@ func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (e
 		}
 		return err
 	})
-	if err == nil && earlier != nil && earlier.isDir() {
-		s.entries, err = u.missing(ctx, s.folder, s.from)
-		u.steps = append(u.steps, s)
+	if !u.wide && earlier != nil && earlier.isDir() {
+		u.earlier = []string{s.from}
+	}
+	for _, s.from = range u.earlier {
+		if err == nil {
+			s.entries, err = u.missing(ctx, s.folder, s.from)
+			u.steps = append(u.steps, s)
+		}
 	}
 	// Several folders may have had one path. Of their entries with one name, the newest counts.
 	newest := map[[2]string]*removed{}
 	for _, s := range u.steps {
 		for _, e := range s.entries {
-			if at := [2]string{s.folder, e.name}; newest[at] == nil || e.at.After(newest[at].at) {
+			at := [2]string{s.folder, e.name}
+			if u.more = u.more || u.wide && e.isDir() && newest[at] != nil; newest[at] == nil || e.at.After(newest[at].at) {
 				newest[at] = e
 			}
 		}
@@ -407,6 +424,9 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 		if e.chosen && (e.obstacle != "" || e.closed) {
 			u.leave(cmp.Or(e.obstacle, ofOthers), path)
 		}
+		if e.temporary && !e.chosen && e.inTree {
+			u.skipped.Add(path)
+		}
 		if e.chosen = e.chosen && e.obstacle == ""; e.chosen {
 			u.names = append(u.names, path)
 		}
@@ -446,6 +466,12 @@ func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
 	fmt.Fprintf(hints, "This brings back %s.\n", command.Count(len(u.names), "name"))
 	if u.stay > 0 {
 		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", command.Count(u.stay, "name"))
+	}
+	if u.skipped.Count > 0 {
+		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(u.skipped.Error()))
+	}
+	if u.more {
+		fmt.Fprintln(hints, "Some folders were removed more than once. The missing names of their older versions come back too.")
 	}
 	if u.warning != "" {
 		fmt.Fprintln(hints, u.warning)
