@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/rpc"
 )
 
 // Fsync makes all written bytes durable, and all changes of attributes and names. fdatasync(2) does
@@ -25,6 +26,11 @@ func (f *File) Fsync(ctx context.Context, dataOnly bool) error {
 	fs := f.in.fs
 	if !early {
 		if err := fs.changes.FlushInTime(ctx); err != nil {
+			return err
+		}
+	}
+	if ino := f.in.ino; !early && !ino.IsHidden() && !fs.leases.Leased(ino) { // the recall makes the writes of another client durable too
+		if _, err := fs.GetAttr(ctx, ino); err != nil && !rpc.IsVerdict(err) {
 			return err
 		}
 	}

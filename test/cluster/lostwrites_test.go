@@ -156,3 +156,14 @@ func TestLateCommitOfAnEndedSessionRecallsNoLease(t *testing.T) {
 		}
 	})
 }
+
+func TestFsyncCoversTheWritesOfAnotherClient(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		f := a.file(dfs.RootIno, "f")
+		g := b.open(b.find(dfs.RootIno, "f"), oRDWR)
+		b.put(g, []byte("new"), 0)
+		a.ok("fsync", f.Fsync(t.Context(), false))
+		is(b, "all bytes are written back", g.Clean(), true)
+	})
+}
