@@ -117,7 +117,7 @@ The use may be above a soft limit for the grace time. After that the soft limit 
 until the use is within it again.
 
 A folder with a quota is a subvolume: rename and link across its boundary fail with EXDEV,
-and mv copies. The boundary stays when the quota is removed.`,
+and mv copies.`,
 		Example: `  dfs quota set /mnt/dfs/site 100G --files 1M
   dfs quota set --user alice 20G
   dfs quota set --each-user 12G --soft 10G --grace 3d`,

@@ -148,6 +148,9 @@ func (p *planner) noteAside() error {
 func changedAside(v meta.View, snapshot uint64, top string) (string, error) {
 	folder, name := path.Split(top)
 	aside := path.Join(folder, object.Escaped(name))
+	if part, ok := object.PartOf(name, dfs.TypeFile, ""); ok && object.Name(part) != name { // a newer plain file hides this one
+		aside = path.Join(folder, object.Name(part))
+	}
 	old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: aside[1:]}) // mostly both are missing
 	now, _ := v.Walk(dfs.RootIno, aside)
 	if same, err := Unchanged(v.At(snapshot), v, &old, &now); same || !old.IsFile() && !now.IsFile() {
