@@ -147,6 +147,7 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Dur
 		return fs.keepInSnapshot(a)
 	}
 	if _, own := fs.ownPages(a, false); own {
+		fs.lookups.tellOwner(a, false)
 		fs.invalidateAttr(a.Ino)
 		return 0
 	}
@@ -189,7 +190,7 @@ func (fs *fileSystem) remember(ino dfs.Ino) {
 
 // noteReply notes attributes that the kernel is about to get, and returns how long they are valid.
 func (fs *fileSystem) noteReply(a *dfs.Attr, thread uint32, certain bool) time.Duration {
-	if !a.IsDir() {
+	if fs.lookups.tellOwner(a, false); !a.IsDir() {
 		return fs.client.Tell(a)
 	}
 	keep := fs.folders.noteReply(a, thread, certain, fs.client.Tell)

@@ -18,7 +18,10 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	}
 	var attr dfs.Attr
 	var err error
-	if input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 {
+	if needsOwner(input.Valid) {
+		err = fs.checkOwner(r, &input.InHeader)
+	}
+	if err == nil && input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 {
 		if attr, err = fs.client.GetAttr(r, ino); err == nil {
 			err = fs.killSetgid(r, &input.InHeader, &attr)
 		}
@@ -35,6 +38,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	}
 	fillAttr(&out.Attr, &attr)
 	fs.noteReply(&attr, input.Pid, true)
+	fs.lookups.tellOwner(&attr, true)
 	// The kernel takes this reply over even if an invalidation has overtaken it. So it must request
 	// the attributes again before it uses them.
 	out.SetTimeout(0)

@@ -141,6 +141,11 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
 		return r.status(fs.orders.put(order{word: word, uid: fs.asker(&input.InHeader).UID, folder: fs.ino(input.NodeId), question: value}))
 	}
+	if isACL(name) {
+		if err := fs.checkOwner(r, &input.InHeader); err != nil {
+			return r.status(err)
+		}
+	}
 	err := r.once(func() error {
 		return fs.client.SetXattr(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), name, value, flags)
 	}, nil)
@@ -151,6 +156,11 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string) (status gofuse.Status) {
 	r := fs.begin(opRemoveXattr, cancel, header)
 	defer r.end(&status)
+	if isACL(name) {
+		if err := fs.checkOwner(r, header); err != nil {
+			return r.status(err)
+		}
+	}
 	err := r.once(func() error { return fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name) }, nil)
 	if name == dfs.XattrCapability && errors.Is(err, dfs.ENODATA) && !removesXattr(header.Pid) {
 		err = nil // the kernel removes it before a write, and another mount was faster

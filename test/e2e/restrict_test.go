@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"os/exec"
@@ -161,4 +162,22 @@ func testSquashed(t *testing.T, name string, a, b *mount) {
 			t.Errorf("%s: %q, %v, want EACCES", path, got, err)
 		}
 	}
+}
+
+func TestFormerOwnerLosesItsRightsOnAllMounts(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	here, there := filepath.Join(c.mount(t).dir, "f"), filepath.Join(c.mount(t).dir, "f")
+	must(t, os.WriteFile(here, nil, 0o600))
+	must(t, os.Chown(here, 1000, 1000))
+	f, err := os.Open(there)
+	must(t, err)
+	defer f.Close()
+	must(t, os.Chown(here, 0, 0))
+	cmd := exec.Command("setpriv", "--reuid=1000", "--regid=1000", "--clear-groups", "python3", "-c", "import os; os.fchmod(3, 0o4777)")
+	cmd.ExtraFiles, cmd.Env = []*os.File{f}, []string{"PATH=/usr/bin:/bin"}
+	if out, err := cmd.CombinedOutput(); !bytes.Contains(out, []byte("PermissionError")) {
+		t.Errorf("fchmod: %v, want EPERM: %s", err, out)
+	}
+	must(t, f.Chmod(0o644))
 }
