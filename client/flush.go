@@ -11,7 +11,7 @@ func (f *File) Flush(ctx context.Context) error {
 	}
 	if !f.in.fs.leases.Exclusive(f.in.ino) {
 		if err := f.in.flush(ctx); err != nil {
-			return err
+			return f.in.reported(err)
 		}
 	}
 	return f.failure(true)

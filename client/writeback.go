@@ -39,7 +39,7 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 			return true, nil
 		}
 	}
-	return false, in.await(ctx, seq)
+	return false, in.reported(in.await(ctx, seq))
 }
 
 // durable reports whether fsync has acknowledged all uncommitted bytes.
@@ -96,7 +96,11 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 	ctx, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	in.fs.changes.Hurry()
-	err := in.waitCommitted(ctx, seq)
+	return in.waitCommitted(ctx, seq)
+}
+
+// reported notes that fsync or close tells a program of a failed write-back. Other calls, such as rename, fail without effect.
+func (in *inode) reported(err error) error {
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()
 		in.data.ReportedFull = true

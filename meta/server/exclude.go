@@ -29,7 +29,7 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		_, written := slices.BinarySearch(changed.Written, ino)
 		return written
 	})
-	if inos, err = l.withWanted(inos, wanted); err != nil {
+	if inos, err = l.withWanted(session, inos, wanted); err != nil {
 		return nil, nil, err
 	}
 	unlock, err := l.leases.LockNames(ctx, names)
@@ -80,12 +80,12 @@ const (
 )
 
 // withWanted adds wanted small files to the inodes of a change. They must be of the same area, which the session may see.
-func (l *leadership) withWanted(inos []dfs.Ino, wanted []uint64) (all []dfs.Ino, err error) {
+func (l *leadership) withWanted(session dfs.SessionID, inos []dfs.Ino, wanted []uint64) (all []dfs.Ino, err error) {
 	if len(wanted) == 0 {
 		return inos, nil
 	}
 	err = l.s.node.LocalRead(func(v meta.View) error {
-		all = slices.Clone(inos)
+		all = nil
 		first, err := v.GetAttr(inos[0])
 		if err != nil {
 			_, failure := verdict(err)
@@ -102,6 +102,16 @@ func (l *leadership) withWanted(inos []dfs.Ino, wanted []uint64) (all []dfs.Ino,
 		}
 		return nil
 	})
+	all = append(l.worthRecalling(session, all), inos...)
 	slices.Sort(all)
 	return slices.Compact(all), l.s.failure(err)
+}
+
+// worthRecalling filters inodes that a program has not asked for, and only may need. While space is short, their writer may
+// be unable to write back, and a recall would make it discard those bytes.
+func (l *leadership) worthRecalling(session dfs.SessionID, inos []dfs.Ino) []dfs.Ino {
+	if free := l.leases.WithoutOthers(session, inos); len(free) < len(inos) && l.history.SpaceIsShort() {
+		return free
+	}
+	return inos
 }

@@ -416,6 +416,9 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 	})
 	if err == nil && req.Plus {
 		inos := l.leases.Available(inodes(&list))
+		if req.Cred.GetChecked() { // a kernel asks for attributes by itself, and does without them
+			inos = l.worthRecalling(dfs.SessionID(req.Session), inos)
+		}
 		more, err := l.leases.Read(ctx, dfs.SessionID(req.Session), inos...)
 		if err != nil {
 			return nil, err

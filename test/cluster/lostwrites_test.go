@@ -167,3 +167,26 @@ func TestFsyncCoversTheWritesOfAnotherClient(t *testing.T) {
 		is(b, "all bytes are written back", g.Clean(), true)
 	})
 }
+
+func TestFullServersCostNoWriteThatNobodyNeeds(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		dir, data := a.mkdir(dfs.RootIno, "dir"), content(1, 2<<20)
+		a.create(dir, "doc")
+		for _, s := range c.chunks {
+			c.leave(s, 0)
+		}
+		time.Sleep(10 * time.Second)
+		f := a.file(dir, "tmp")
+		a.put(f, data, 0)
+		a.ok("close", f.Flush(t.Context()))
+		f.Release()
+		a.want("rename", a.fs.Rename(t.Context(), root, dir, "tmp", dir, "doc", 0), dfs.ENOSPC)
+		b.ok("list", errorOf(b.fs.ReadDir(t.Context(), dfs.Cred{Checked: true}, dir, 0, 10, true)))
+		for _, s := range c.chunks {
+			c.leave(s, 1<<30)
+		}
+		time.Sleep(time.Minute)
+		b.contents(f.Ino(), data)
+	})
+}
