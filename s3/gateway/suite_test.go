@@ -49,12 +49,16 @@ func (s *site) playAdmin() {
 	must(s.t, os.WriteFile("versitygw", []byte(script), 0o755), syscall.Mkfifo("asked", 0o600), syscall.Mkfifo("answered", 0o600))
 	asked, err := os.OpenFile("asked", os.O_RDWR, 0)
 	must(s.t, err)
-	s.t.Cleanup(func() { must(s.t, asked.Close()) })
+	// It stays open: a script that starts while the last answer's writer closes would read the end of the file.
+	answered, err := os.OpenFile("answered", os.O_RDWR, 0)
+	must(s.t, err)
+	s.t.Cleanup(func() { must(s.t, asked.Close(), answered.Close()) })
 	go func() {
 		for lines := bufio.NewScanner(asked); lines.Scan(); {
 			id, secret, _ := strings.Cut(lines.Text(), " ")
 			s.key(&metapb.AccessKey{Id: id, Secret: secret}, 1001, id)
-			must(s.t, os.WriteFile("answered", []byte("\n"), 0))
+			_, err := answered.WriteString("\n")
+			must(s.t, err)
 		}
 	}()
 }
