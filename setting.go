@@ -73,7 +73,7 @@ var Settings = []Setting{
 	{"defrag-rate", SettingBytes, "16MiB", 0, 1 << 40, "bytes a second at which the leader rewrites scattered ranges of files; 0: never"},
 	{"format-level", SettingNumber, "5", 5, format.Level, "the format level of the metadata; it never falls, and masters that do not know it cannot run any more"},
 	{"keep-dead-until", SettingTime, "", 0, 0, "until then removed, overwritten and moved bytes stay, unless space is short (set by dfs meta backup --keep)"},
-	{"keep-unknown-until", SettingTime, "", 0, 0, "until then no chunk is deleted from servers (set by dfs meta restore)"},
+	{"keep-unknown-until", SettingTime, "", 0, 0, "until then servers keep all chunks from before a restore or recovery, which sets it; if you set it, they delete no chunk at all"},
 	{"placement-groups", SettingNumber, "0", 0, 1 << 16, "the leader doubles the placement groups of each policy up to this number, which moves data and cannot be undone; 0: as servers join"},
 	{"repair-after", SettingDuration, "10m", int64(time.Second), int64(365 * 24 * time.Hour), "how long a server or a disk may be down before its data is restored elsewhere (--repair-after of the masters)"},
 	{"repair-rate", SettingBytes, "128MiB", 64 << 10, 1 << 40, "bytes a second that a server restores at most; while it is not set, the default counts for each disk (--repair-rate of dfs-chunk)"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -226,6 +227,9 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 			Host: string(c.Host), Made: c.Made, Revoked: c.Revoked, Ended: hasEnded(c, r.Authorities), Ends: c.Ends, Readmitted: c.Readmitted,
 		})
 	}
+	slices.SortStableFunc(v.Certificates, func(a, b certificateView) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Made, b.Made))
+	})
 	for i, t := range r.Tokens {
 		var roles []string
 		limited := auth.Mount
@@ -294,7 +298,7 @@ func newAuthList(g *global) *cobra.Command {
 				if c.Revoked != 0 {
 					state = "revoked " + day(c.Revoked)
 				} else if c.Ended {
-					state = "ended with its authority"
+					state = "ended with its CA"
 				} else if c.Ends != 0 {
 					state = "valid until " + day(c.Ends)
 				}

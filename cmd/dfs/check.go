@@ -332,5 +332,9 @@ func (v *checkView) print(w io.Writer) {
 	} else if v.onlyLost {
 		state = "no file is lost"
 	}
-	fmt.Fprintf(w, "%s: %d files and folders, %s; %d fragments are about to be deleted\n", state, v.Files, v.looked(), v.Due)
+	looked := v.looked()
+	if !v.onlyLost || v.Files > 0 { // --lost starts from the chunks
+		looked = fmt.Sprintf("%d files and folders, %s", v.Files, looked)
+	}
+	fmt.Fprintf(w, "%s: %s; %d fragments are about to be deleted\n", state, looked, v.Due)
 }

@@ -169,13 +169,27 @@ func (g *global) endpoint(ctx context.Context, path string) (url string) {
 	return url
 }
 
+// makePrivate leaves a file to its owner alone, before a secret goes into it. A shell creates files that all can read.
+func makePrivate(out io.Writer) error {
+	f, ok := cli.Raw(out).(*os.File)
+	if !ok {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 == 0 {
+		return err
+	}
+	return f.Chmod(info.Mode() &^ 0o077)
+}
+
 func newKeyAdd(g *global) *cobra.Command {
 	var o keyOptions
 	return o.register(&cobra.Command{
 		Use:   "add NAME --user USER --path FOLDER",
 		Short: "Make an access key",
 		Long: `Prints the key as variables for a shell, which the AWS CLI and the SDKs read. No command shows
-the secret again. The key sees the buckets within its folder, with the permissions of its user.`,
+the secret again. If the output is a file, the command makes it private to its owner.
+The key sees the buckets within its folder, with the permissions of its user.`,
 		Example: `  dfs s3 key add ann --user ann --path /users/ann > ann.env
   dfs s3 key add reports --user 1200 --path /data --ro --for 30d`,
 		Args: cobra.ExactArgs(1),
@@ -187,6 +201,9 @@ the secret again. The key sees the buckets within its folder, with the permissio
 			added, err := o.add(cmd.Context(), g, k)
 			if err != nil {
 				return err
+			}
+			if err := makePrivate(cmd.OutOrStdout()); err != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: other users may be able to read the secret: %v\n", err)
 			}
 			v := viewOfKey(added)
 			v.Schema, v.Secret = "dfs.s3.key/v1", k.Secret
@@ -284,7 +301,7 @@ func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
 		}
 		switch {
 		case v.Lost:
-			ends = "ended with its authority"
+			ends = "ended with its CA"
 		case v.Ends == 0:
 			ends = "never"
 		case v.Ends <= time.Now().Unix():

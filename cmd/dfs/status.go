@@ -299,7 +299,7 @@ func (v *statusView) print(w io.Writer, wide bool) {
 	v.Capacity.print(w)
 	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", command.Count(int(v.Inodes), "inode"), command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Orphans), "orphan"), command.Count(len(v.Sessions), "session"))
 	if b := v.Backlog; b != (backlogView{}) {
-		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", command.Count(int(b.Files), "removed file"), command.Count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
+		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of garbage in other chunks\n", command.Count(int(b.Files), "removed file"), command.Count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
 	}
 	for _, g := range v.Groups {
 		fmt.Fprintf(w, "groups    %s: %s\n", g.Policy, g.text())

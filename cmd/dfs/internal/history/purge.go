@@ -25,7 +25,7 @@ func newPurge(g *verbs) *cobra.Command {
 		Short: "Remove a file from all snapshots and from the trash",
 		Long: `Removes from all snapshots and from the trash each file that is at PATH, was deleted there,
 or is there in a snapshot, also under its other names. The file of today stays: remove or
-correct it first. Copies are other files. From format level 13 on, it follows mv between subvolumes.
+correct it first. Copies are other files. At the newest format level, it follows mv between subvolumes.
 Backups of the metadata and the disks may keep old bytes for a while.
 
 PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its file has another name.`,
