@@ -20,7 +20,7 @@ import (
 // Bounds of reading files of chunk servers on this machine.
 const (
 	directFiles   = 128              // open at once
-	directIdle    = 20 * time.Second // then an unused file is closed: it may be deleted, and takes space until then
+	directKept    = 20 * time.Second // then a file is closed: it may be deleted, or on a disk that an admin wants to unmount
 	directRefused = 10 * time.Second // after a server has refused its files, before the client asks again
 )
 
@@ -43,7 +43,7 @@ type direct struct {
 	local   map[dfs.NodeID]bool     // servers that have handed out a file
 	refused map[dfs.NodeID]time.Time
 	secrets map[dfs.NodeID][]byte // that go with each request for a file
-	closing *time.Timer           // closes unused files; nil: none is open
+	closing *time.Timer           // closes old files; nil: none is open
 	closed  bool
 }
 
@@ -54,12 +54,12 @@ type directKey struct {
 }
 
 type directFile struct {
-	key   directKey
-	file  *os.File
-	refs  int
-	gone  bool // the last reader closes it
-	used  time.Time
-	place *order.Place
+	key    directKey
+	file   *os.File
+	refs   int
+	gone   bool // the last reader closes it
+	opened time.Time
+	place  *order.Place
 }
 
 func newDirect(cfg *Config) *direct {
@@ -133,11 +133,11 @@ func (d *direct) acquire(ctx context.Context, key directKey, addr string) *direc
 	}
 	d.local[key.server] = true
 	d.some.Store(true)
-	f := &directFile{key: key, file: file}
+	f := &directFile{key: key, file: file, opened: time.Now()}
 	f.place = d.order.PushBack(f)
 	d.files[key] = f
 	if d.closing == nil {
-		d.closing = time.AfterFunc(directIdle, d.closeIdle)
+		d.closing = time.AfterFunc(directKept, d.closeOld)
 	}
 	for len(d.files) > directFiles {
 		d.removeLocked(d.order.Oldest())
@@ -177,7 +177,6 @@ func (d *direct) useLocked(key directKey) *directFile {
 		return nil
 	}
 	f.refs++
-	f.used = time.Now()
 	d.order.MoveToBack(f.place)
 	return f
 }
@@ -211,18 +210,18 @@ func (d *direct) removeLocked(f *directFile) {
 	}
 }
 
-// closeIdle closes files without a recent read.
-func (d *direct) closeIdle() {
+// closeOld closes the files whose time is over. The next read asks the server again.
+func (d *direct) closeOld() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.closing = nil
 	for f := range d.order.All() {
-		if time.Since(f.used) >= directIdle {
+		if time.Since(f.opened) >= directKept {
 			d.removeLocked(f)
 		}
 	}
 	if len(d.files) > 0 && !d.closed {
-		d.closing = time.AfterFunc(directIdle/2, d.closeIdle)
+		d.closing = time.AfterFunc(directKept/2, d.closeOld)
 	}
 }
 
