@@ -26,6 +26,11 @@ const purgeBatch = 32
 
 // Purge removes the files that were at a path from all snapshots and the trash.
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
+	const removalsMax = 8 // that it waits for, one after the other
+	return k.purgeAfter(ctx, req, removalsMax)
+}
+
+func (k *Keeper) purgeAfter(ctx context.Context, req *adminpb.PurgeRequest, removals int) (*adminpb.PurgeReply, error) {
 	late := k.term.Flush(ctx) // a mount may just have removed the file
 	var copies purge.Copies
 	var notes []string
@@ -51,10 +56,10 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		return err
 	})
 	if err == nil && copies.Removal != 0 {
-		if !k.awaitRemoval(ctx, copies.Removal) {
+		if removals == 0 || !k.awaitRemoval(ctx, copies.Removal) {
 			return nil, status.Errorf(codes.FailedPrecondition, "the job remove:%d is still removing files of this path. Nothing was purged: run this again when 'dfs jobs list' shows its end", copies.Removal)
 		}
-		return k.Purge(ctx, req)
+		return k.purgeAfter(ctx, req, removals-1)
 	}
 	if err == nil && refusal != nil {
 		return nil, refusal

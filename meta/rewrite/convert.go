@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,7 +29,8 @@ type conversion struct {
 	saved time.Time // the last save
 
 	searching turn.Mutex             // held over reads
-	safest    map[dfs.Ino]dfs.Layout // see safestLayouts; nil: not needed yet
+	safest    map[dfs.Ino]linkedFile // see safestLayouts; nil: not needed yet
+	relinked  atomic.Bool            // safest lacks a name
 
 	mu   sync.Mutex
 	job  meta.Job
@@ -241,7 +243,10 @@ func (c *conversion) again(ctx context.Context) error {
 		var folders []dfs.Ino
 		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			if c.now().Layout == 0 {
-				found, err = c.misplaced(ctx, v)
+				if found, err = c.misplaced(ctx, v); err == nil && c.relinked.Swap(false) {
+					c.safest = nil // no file is being converted
+					found, err = c.misplaced(ctx, v)
+				}
 			}
 			if err == nil && len(found) == 0 {
 				found, folders, err = c.unconverted(ctx, v)

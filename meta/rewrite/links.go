@@ -16,22 +16,33 @@ func (c *conversion) target(ctx context.Context, read reading, m member) (dfs.La
 		return m.layout, k, err
 	}
 	safest, err := c.safestLayouts(ctx, read)
-	if l := safest[m.ino]; err == nil && l.Parity() > m.layout.Parity() {
+	l := safest[m.ino].layout
+	if k.links > safest[m.ino].names { // it has got a name since the search, and waits for the next one
+		l = k.layout
+		c.relinked.Store(true)
+	}
+	if err == nil && l.Parity() > m.layout.Parity() {
 		k, err = storageOf(read, m.ino, l)
 		return l, k, err
 	}
 	return m.layout, k, err
 }
 
+// linkedFile is what a search has found out about a file with several names.
+type linkedFile struct {
+	layout dfs.Layout
+	names  uint32
+}
+
 // safestLayouts returns for each file with several names the policy of its folders with the most redundancy. No row leads
-// from a file to its folders, so it reads all names, once for a job.
-func (c *conversion) safestLayouts(ctx context.Context, read reading) (map[dfs.Ino]dfs.Layout, error) {
+// from a file to its folders, so it reads all names, and the job keeps the result.
+func (c *conversion) safestLayouts(ctx context.Context, read reading) (map[dfs.Ino]linkedFile, error) {
 	c.searching.Lock()
 	defer c.searching.Unlock()
 	if c.safest != nil {
 		return c.safest, nil
 	}
-	found := map[dfs.Ino]dfs.Layout{}
+	found := map[dfs.Ino]linkedFile{}
 	for places := []meta.Place{{Ino: dfs.RootIno}}; ctx.Err() == nil; {
 		p, err := nextPart(read, places)
 		if err != nil {
@@ -45,8 +56,8 @@ func (c *conversion) safestLayouts(ctx context.Context, read reading) (map[dfs.I
 			for _, m := range p.files {
 				if attr, err := v.GetAttr(m.ino); meta.FailureOf(err) != nil {
 					return err
-				} else if attr.Nlink > 1 && m.layout.Parity() > found[m.ino].Parity() {
-					found[m.ino] = m.layout
+				} else if f, met := found[m.ino]; attr.Nlink > 1 && (!met || m.layout.Parity() > f.layout.Parity()) {
+					found[m.ino] = linkedFile{m.layout, attr.Nlink}
 				}
 			}
 			return nil
