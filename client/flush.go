@@ -9,7 +9,10 @@ func (f *File) Flush(ctx context.Context) error {
 	if err := f.in.flushStores(ctx); err != nil {
 		return err
 	}
-	if !f.in.fs.leases.Exclusive(f.in.ino) {
+	f.in.mu.Lock()
+	lastChance := f.in.data.ReportedFull && f.flags&flagAccess != flagRead // the last close discards what has found no room
+	f.in.mu.Unlock()
+	if lastChance || !f.in.fs.leases.Exclusive(f.in.ino) {
 		if err := f.in.flush(ctx); err != nil {
 			return f.in.reported(err)
 		}
