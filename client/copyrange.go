@@ -42,7 +42,9 @@ func (f *File) CopyRange(ctx context.Context, off int64, to *File, toOff, n int6
 	if err := in.flushBefore(ctx, math.MaxInt64); err != nil {
 		return 0, err
 	}
-	in.file.Unmark()
+	if in.file.Unmark(); in.mapped(false) {
+		in.fs.kernel.Disown(in.ino) // the kernel drops the old pages only after the reply
+	}
 	reply, _, err := in.fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(to.cred), Op: &metapb.Mutation_CopyRange{CopyRange: &metapb.CopyRange{
 		From: uint64(f.in.ino), FromOff: uint64(off), To: uint64(in.ino), ToOff: uint64(toOff), Len: uint64(n),
 	}}}, unlessHidden(f.in.ino), in.ino)

@@ -9,6 +9,7 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/predict"
 	"dfs/client/internal/session"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -37,6 +38,10 @@ func (fs *FS) Create(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		}
 		// The client learns only now which file it is. It may not be allowed to open it, or it may
 		// have uncommitted bytes of it.
+		if err := access.CheckOpen(ctx, &attr); err != nil {
+			fs.noteUnopened(attr.Ino)
+			return nil, dfs.Attr{}, err
+		}
 		f, err := fs.Open(ctx, cred, attr.Ino, flags)
 		if errors.Is(err, dfs.ESTALE) && try < createTries {
 			continue // another client has replaced or removed it meanwhile

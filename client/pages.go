@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"dfs"
@@ -115,6 +116,10 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 		}
 		n, err := f.Read(ctx, p, off)
 		if err != nil || !covered || try >= readTries || in.fs.kernel.ReplyToRead(&in.pages, u) {
+			if r, is := ctx.(kernelRead); is && err == nil && n < len(p) && !r.TakesEnd(in.ino, off+int64(n)) {
+				u.Refused = true
+				return 0, dfs.Errno(syscall.EINTR)
+			}
 			if err == nil && off%data.PageBytes == 0 {
 				u.Got = p[:n]
 			}
@@ -122,6 +127,12 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 		}
 		state = kernel.PageFirm
 	}
+}
+
+// kernelRead is the context of a read by package fuse.
+type kernelRead interface {
+	// TakesEnd reports false if the kernel might show zeros behind the end of a file that another client has truncated.
+	TakesEnd(ino dfs.Ino, end int64) bool
 }
 
 // readTries is how often a read begins again because its lease was recalled. From the second try

@@ -57,7 +57,7 @@ func (in *inode) pagesInDoubt() bool {
 	}
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	return l.Entry(in.ino) != nil
+	return l.Entry(in.ino) != nil || in.fs.kernel.KeptPages.Guarded(in.ino)
 }
 
 // checkPages looks at newer attributes, before they are cached. The reply to a commit of this client may be missing.

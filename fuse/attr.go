@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"dfs"
+	"dfs/fuse/internal/view"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -55,6 +56,6 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (aga
 		fs.unveil(a)
 	}
 	fillAttr(&out.Attr, a)
-	out.SetAttrTimeout(fs.keepFor(a, 0, !again))
+	out.SetAttrTimeout(fs.keepFor(a, view.Request{Certain: !again}))
 	return again
 }

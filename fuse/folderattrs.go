@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/fuse/internal/view"
 )
 
 // folderAttrs is the replies with attributes of folders that may be on their way to the kernel.
 //
 // After a change of names the kernel marks the folder's attributes as old, but it discards no reply about them.
 // So a reply to another thread, from before the change, would count until its time is over. The change therefore
-// invalidates the folder. That discards all replies, and the kernel then decides by the permissions that it had.
-// So for a while after new permissions the kernel may keep no reply, and none needs to be discarded.
+// invalidates the folder.
 type folderAttrs struct {
 	stripes [64]folderStripe
 }
@@ -24,14 +24,10 @@ type folderStripe struct {
 
 // folderReplies is the replies about one folder.
 type folderReplies struct {
-	permissions [3]uint32 // mode, owner and group of the last one
-	newUntil    time.Time // the kernel may have older permissions until then
-	askUntil    time.Time // the kernel may keep no reply until then
-	kept        bool      // the kernel may keep one that came since the last change
-	thread      uint32    // that got all of those; 0: several threads, or unknown
+	askUntil time.Time // the kernel may keep no reply until then
+	kept     bool      // the kernel may keep one that came since the last change
+	thread   uint32    // that got all of those; 0: several threads, or unknown
 }
-
-func permissionsOf(a *dfs.Attr) [3]uint32 { return [3]uint32{a.Mode, a.UID, a.GID} }
 
 func (f *folderAttrs) stripe(ino dfs.Ino) *folderStripe {
 	return &f.stripes[ino%dfs.Ino(len(f.stripes))]
@@ -44,11 +40,7 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.of[a.Ino]
-	if r.permissions != permissionsOf(a) && !certain {
-		r.newUntil = time.Now().Add(answerGrace)
-	}
-	r.permissions = permissionsOf(a)
-	if isOver(r.newUntil) && isOver(r.askUntil) {
+	if r.askUntil.IsZero() || time.Now().After(r.askUntil) {
 		keep = valid(a)
 	}
 	if keep > 0 && !certain {
@@ -64,17 +56,6 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 	return keep
 }
 
-func isOver(t time.Time) bool { return t.IsZero() || time.Now().After(t) }
-
-// lastPermissions returns those of the last reply about a folder that the kernel knows.
-func (f *folderAttrs) lastPermissions(ino dfs.Ino) (permissions [3]uint32, known bool) {
-	s := f.stripe(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r, known := s.of[ino]
-	return r.permissions, known
-}
-
 // withhold lets the kernel keep no reply about a folder for a while.
 func (f *folderAttrs) withhold(ino dfs.Ino, d time.Duration) {
 	s := f.stripe(ino)
@@ -86,28 +67,18 @@ func (f *folderAttrs) withhold(ino dfs.Ino, d time.Duration) {
 	}
 }
 
-// mayDiscard reports whether the kernel has the folder's permissions, even if it discards replies.
-func (f *folderAttrs) mayDiscard(ino dfs.Ino) bool {
-	s := f.stripe(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return time.Now().After(s.of[ino].newUntil)
-}
-
-// outdate notes that all replies about a folder are old. It calls discard if one may be on its way to another thread than this one.
-func (f *folderAttrs) outdate(ino dfs.Ino, thread uint32, discard func()) {
+// outdate notes that all replies about a folder are old. It reports whether one may be on its way to another thread than this one.
+func (f *folderAttrs) outdate(ino dfs.Ino, thread uint32) (discard bool) {
 	s := f.stripe(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.of[ino]
 	if !r.kept {
-		return
-	}
-	if r.thread == 0 || r.thread != thread {
-		discard()
+		return false
 	}
 	r.kept = false
 	s.of[ino] = r
+	return r.thread == 0 || r.thread != thread
 }
 
 // forget notes that the kernel has forgotten an inode.
@@ -127,14 +98,16 @@ var changesNames = [opCount]bool{
 
 // folderChanged is called before a thread gets the reply to a change of names.
 func (fs *fileSystem) folderChanged(ino dfs.Ino, thread uint32) {
-	fs.folders.outdate(ino, thread, func() { fs.invalidateAttr(ino) })
+	if fs.folders.outdate(ino, thread) {
+		fs.invalidateAttr(ino)
+	}
 }
 
 // askAgain makes the kernel request the attributes of a folder in each call that passes it, for a while.
 func (fs *fileSystem) askAgain(node uint64, d time.Duration) {
 	ino := fs.ino(node)
 	fs.folders.withhold(ino, d)
-	if fs.folders.mayDiscard(ino) && (ino != fs.root || fs.newRoot.known.Load()) { // else the kernel has kept none
+	if fs.trust(ino) == view.Sure { // else the kernel has kept none
 		fs.invalidateAttr(ino)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"dfs/internal/virtualtime"
 )
 
-func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
+func TestChangeDiscardsRepliesToOtherThreads(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var f folderAttrs
 		a := &dfs.Attr{Ino: 7, Mode: dfs.TypeDir | 0o755}
@@ -20,8 +20,7 @@ func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
 					t.Errorf("%s: the kernel keeps the reply for %v", what, got)
 				}
 			}
-			got := false
-			if f.outdate(a.Ino, 1, func() { got = true }); got != discarded {
+			if got := f.outdate(a.Ino, 1); got != discarded {
 				t.Errorf("%s: discarded: %v", what, got)
 			}
 		}
@@ -29,8 +28,8 @@ func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
 		check("the changing thread", true, false, 1)
 		check("another thread", true, true, 2)
 		check("both", true, true, 2, 1)
-		a.Mode = dfs.TypeDir | 0o700
-		check("new permissions", false, false, 2, 3)
+		f.withhold(a.Ino, answerGrace)
+		check("withheld", false, false, 2, 3)
 		time.Sleep(2 * answerGrace)
 		check("later", true, true, 2)
 	})

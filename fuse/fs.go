@@ -14,6 +14,7 @@ import (
 	"dfs/client"
 	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/view"
 	"dfs/internal/takers"
 	"dfs/internal/wait"
 )
@@ -55,7 +56,7 @@ type fileSystem struct {
 
 	known    lastKnown
 	hold     umountHold
-	newRoot  newRoot
+	views    view.Table
 	kernel   kernelCache
 	listings listings
 	state    *TakeoverState // nil: the mount ends with the process
@@ -114,6 +115,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 	if fs.attrSync = flags&unix.MS_SYNCHRONOUS != 0; fs.attrSync {
 		fs.openFlags = unix.O_DSYNC
 	}
+	fs.views.Mounted(fs.root)
 	fs.kernel.drops = make(chan struct{}, dropsMax)
 	// The mount outlives the call that made it; close ends it.
 	fs.base, fs.stop = context.WithCancel(context.WithoutCancel(ctx))

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/fuse/internal/view"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -19,6 +20,8 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, o
 	attr, keep, err := fs.attrFor(r, input.NodeId, input.Flags()&gofuse.FUSE_GETATTR_FH != 0)
 	if err == nil && isGuarded(&attr) {
 		err = fs.mayEnter(r, &input.InHeader, attr.Ino, false)
+	} else if err == nil && attr.IsDir() && keep == 0 {
+		err = r.recheckFolder(&attr)
 	}
 	if err != nil {
 		return r.status(err)
@@ -53,12 +56,15 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 			return attr, 0, nil
 		}
 	}
-	if node == gofuse.FUSE_ROOT_ID && !fs.newRoot.known.Load() {
-		fs.newRoot.sent(r.pid)
-		fs.noteReply(&attr, r.pid, true)
-		return attr, 0, nil
+	if attr.IsDir() && !attr.Ino.IsHidden() {
+		fs.expireListing(attr.Ino)
 	}
-	return attr, fs.keepFor(&attr, r.pid, false), nil
+	keep = fs.keepFor(&attr, r.seen())
+	// A new size costs the kernel this reply, so new permissions go first.
+	if attr.IsFile() && !attr.Ino.IsHidden() && (byHandle || fs.trust(attr.Ino) != view.Changed) {
+		err = fs.client.ShowFile(r, &attr, r.growFile)
+	}
+	return attr, keep, err
 }
 
 func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {

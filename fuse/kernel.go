@@ -17,6 +17,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/view"
 )
 
 // kernelCache invalidates the kernel's caches. The kernel caches attributes, names and pages as long as the
@@ -61,17 +62,17 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 	}
 	var coming []dfs.Ino // inodes that the kernel is about to know
 	for _, ino := range inos {
-		if ino == fs.root && !fs.newRoot.known.Load() {
-			continue
-		}
-		fs.folders.outdate(ino, 0, func() {}) // the invalidation follows
-		status, listed := fs.invalidateListing(ino)
-		if !listed {
-			status = fs.invalidateAttr(ino)
-		}
-		if status == gofuse.ENOENT && fs.lookups.of(ino).times() > 0 {
-			coming = append(coming, ino)
-		}
+		fs.folders.outdate(ino, 0)
+		fs.views.Invalidate(ino, func() bool {
+			status, listed := fs.invalidateListing(ino)
+			if !listed {
+				status = fs.invalidateAttr(ino)
+			}
+			if status == gofuse.ENOENT && fs.lookups.of(ino).times() > 0 {
+				coming = append(coming, ino)
+			}
+			return status.Ok()
+		})
 	}
 	for end := time.Now().Add(entryMax); len(coming) > 0 && time.Now().Before(end); {
 		time.Sleep(entryPoll)
@@ -83,8 +84,9 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 
 // invalidateAttr makes the kernel forget the attributes of an inode, and discard replies about them
 // that are on their way. ENOENT: the kernel does not know the inode.
-func (fs *fileSystem) invalidateAttr(ino dfs.Ino) gofuse.Status {
-	return fs.kernel.server.InodeNotify(fs.node(ino), attributesOnly, 0)
+func (fs *fileSystem) invalidateAttr(ino dfs.Ino) (status gofuse.Status) {
+	fs.views.Disturb(ino, func() { status = fs.kernel.server.InodeNotify(fs.node(ino), attributesOnly, 0) })
+	return status
 }
 
 // dropsMax is how many invalidations of pages may be under way.
@@ -99,14 +101,17 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 	case <-ctx.Done():
 		return
 	}
+	fs.takers.Wait(ctx, ino) // see TakesEnd
 	msg := device.Notification(notifyInvalInode)
 	msg = binary.NativeEndian.AppendUint64(msg, fs.node(ino))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(off))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(n))
 	binary.NativeEndian.PutUint32(msg, uint32(len(msg)))
-	if !fs.writeNotifications(ctx, msg) {
-		k.server.InodeNotify(fs.node(ino), off, n)
-	}
+	fs.views.Disturb(ino, func() {
+		if !fs.writeNotifications(ctx, msg) {
+			k.server.InodeNotify(fs.node(ino), off, n)
+		}
+	})
 }
 
 // passLock returns when the kernel has had the lock of a node, or when ctx ends. The kernel takes that lock to invalidate
@@ -140,18 +145,16 @@ const snapshotKeep = time.Second
 // The kernel drops a file's pages when mtime changes, even by its own writes. For a file that only
 // this mount has written, keepFor sends an invalidation that overtakes the reply: stat(2) returns
 // the new mtime to the program, and the pages stay. GetAttr handles the reads that then ask.
-//
-// thread and certain are those of folderAttrs.noteReply.
-func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
+func (fs *fileSystem) keepFor(a *dfs.Attr, r view.Request) time.Duration {
 	if a.Ino.InSnapshot() {
 		return fs.keepInSnapshot(a)
 	}
 	if _, own := fs.ownPages(a, false); own {
-		fs.lookups.tellOwner(a, false)
+		fs.views.Tell(a, r, func(*dfs.Attr) time.Duration { return 0 })
 		fs.invalidateAttr(a.Ino)
 		return 0
 	}
-	t := fs.noteReply(a, thread, certain)
+	t := fs.noteReply(a, r)
 	if t > 0 {
 		fs.remember(a.Ino)
 	}
@@ -189,12 +192,12 @@ func (fs *fileSystem) remember(ino dfs.Ino) {
 }
 
 // noteReply notes attributes that the kernel is about to get, and returns how long they are valid.
-func (fs *fileSystem) noteReply(a *dfs.Attr, thread uint32, certain bool) time.Duration {
-	if fs.lookups.tellOwner(a, false); !a.IsDir() {
-		return fs.client.Tell(a)
+func (fs *fileSystem) noteReply(a *dfs.Attr, r view.Request) time.Duration {
+	if !a.IsDir() {
+		return fs.views.Tell(a, r, fs.client.Tell)
 	}
-	keep := fs.folders.noteReply(a, thread, certain, fs.client.Tell)
-	if keep == 0 && !certain && fs.client.Outdated(a) && fs.folders.mayDiscard(a.Ino) {
+	keep := fs.views.Tell(a, r, func(a *dfs.Attr) time.Duration { return fs.folders.noteReply(a, r.Thread, r.Certain, fs.client.Tell) })
+	if keep == 0 && !r.Certain && fs.client.Outdated(a) && fs.trust(a.Ino) == view.Sure {
 		// A change has overtaken this reply. If the kernel took it over, it would discard the reply to a later stat(2).
 		fs.invalidateAttr(a.Ino)
 	}

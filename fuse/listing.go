@@ -60,6 +60,7 @@ func (fs *fileSystem) beginList(ino dfs.Ino) {
 	}
 	dir.last = now
 	l.mu.Unlock()
+	fs.views.Hold(ino)
 	if other != 0 {
 		fs.dropListing(other)
 	}
@@ -81,7 +82,7 @@ func (fs *fileSystem) endList(ino dfs.Ino, beginning, end bool, lease uint64) {
 		drop = dir.answer(time.Now(), beginning, end, lease)
 	}
 	l.mu.Unlock()
-	if drop {
+	if fs.views.Hold(ino); drop {
 		fs.dropListing(ino)
 	}
 }
@@ -128,6 +129,18 @@ func (fs *fileSystem) invalidateListing(ino dfs.Ino) (status gofuse.Status, list
 }
 
 // dropListing drops the pages of a folder. The kernel locks those only while it copies from them.
-func (fs *fileSystem) dropListing(ino dfs.Ino) gofuse.Status {
-	return fs.kernel.server.InodeNotify(fs.node(ino), 0, 0)
+func (fs *fileSystem) dropListing(ino dfs.Ino) (status gofuse.Status) {
+	fs.views.Disturb(ino, func() { status = fs.kernel.server.InodeNotify(fs.node(ino), 0, 0) })
+	return status
+}
+
+// expireListing drops a listing whose lease has run out, before the kernel gets attributes by which it would use it.
+func (fs *fileSystem) expireListing(ino dfs.Ino) {
+	l := &fs.listings
+	l.mu.Lock()
+	cached := l.of[ino] != nil && l.of[ino].lease != 0
+	l.mu.Unlock()
+	if cached && fs.client.CacheFor(ino) <= 0 {
+		fs.invalidateListing(ino)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/internal/access"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -17,6 +18,12 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 		return fs.lookupHandle(r, header, name, out)
 	}
 	folder := fs.ino(header.NodeId)
+	e := entry{header.NodeId, name}
+	if err := r.recheck(folder, access.Exec); errors.Is(err, dfs.EACCES) {
+		return fs.spareName(r, e, gofuse.EACCES)
+	} else if err != nil {
+		return fs.failLookup(r, e, r.status(err))
+	}
 	attr, lease, err := fs.client.LookupName(r, fs.lister(header, folder), folder, name)
 	if errors.Is(err, dfs.ENOENT) {
 		// The kernel caches an absent name under the folder's lock. If it had the name before, it
@@ -28,7 +35,6 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	if err == nil && folder.IsHidden() {
 		attr, err = fs.followTime(r, fs.cred(header), header.NodeId, attr)
 	}
-	e := entry{header.NodeId, name}
 	if err != nil {
 		return fs.failLookup(r, e, r.status(err))
 	}
@@ -85,6 +91,7 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	}
 	fs.lookups.forgotten(fs.ino(nodeid), nlookup)
 	if fs.lookups.of(fs.ino(nodeid)).times() == 0 {
+		fs.views.Forget(fs.ino(nodeid))
 		fs.folders.forget(fs.ino(nodeid))
 		fs.places.forget(nodeid)
 	} else if isRoute(nodeid) { // the kernel knows the folder by another route too

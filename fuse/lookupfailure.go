@@ -73,13 +73,22 @@ func (f *failedLookups) take(thread uint32, node uint64, silent func() bool) gof
 // failLookup returns the reply to a lookup that has failed with a status.
 func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofuse.Status {
 	failure := status == gofuse.EIO || status == gofuse.Status(syscall.ETIMEDOUT)
-	spared := fs.kernel.server.KernelSettings().SupportsVersion(7, sparesEINTR)
-	switch {
-	case !failure && (status != gofuse.EINTR || spared):
+	if !failure && (status != gofuse.EINTR || fs.sparesAfterEINTR()) {
 		return status
+	}
+	return fs.spareName(r, e, status)
+}
+
+func (fs *fileSystem) sparesAfterEINTR() bool {
+	return fs.kernel.server.KernelSettings().SupportsVersion(7, sparesEINTR)
+}
+
+// spareName is failLookup for a status that says nothing about the name.
+func (fs *fileSystem) spareName(r *request, e entry, status gofuse.Status) gofuse.Status {
+	switch {
 	case !fs.places.has(e) && !caller.MayLeadToMount(e.name):
 		return status
-	case !spared || fs.ino(e.folder).IsHidden(): // the kernel would not ask about a hidden folder again
+	case !fs.sparesAfterEINTR() || fs.ino(e.folder).IsHidden(): // the kernel would not ask about a hidden folder again
 		return gofuse.Status(syscall.ENOMEM)
 	}
 	fs.failed.add(r.pid, e, status)

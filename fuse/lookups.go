@@ -14,9 +14,8 @@ type lookups struct {
 }
 
 type lookupStripe struct {
-	mu     sync.Mutex
-	of     map[dfs.Ino]knownInode
-	owners map[dfs.Ino]owners
+	mu sync.Mutex
+	of map[dfs.Ino]knownInode
 }
 
 // knownInode is what is remembered of one inode. It is a single number, because the kernel may know
@@ -66,9 +65,6 @@ func (l *lookups) forgotten(ino dfs.Ino, times uint64) {
 	if k := s.of[ino]; k.times() > times {
 		s.of[ino] = k - knownInode(times)
 		return
-	}
-	if delete(s.owners, ino); len(s.owners) == 0 {
-		s.owners = nil
 	}
 	if delete(s.of, ino); len(s.of) == 0 {
 		s.of = nil // a map never shrinks

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/view"
 	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -106,7 +107,11 @@ func WriteNotifications(device int, msg []byte) {
 		if n < notifyHeaderLen || n > len(msg) {
 			return
 		}
-		_, _ = unix.Write(device, msg[:n])
+		if isGrowth(msg[:n]) {
+			writeGrowth(device, msg[:n])
+		} else {
+			_, _ = unix.Write(device, msg[:n])
+		}
 		msg = msg[n:]
 	}
 }
@@ -124,6 +129,9 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 	}
 	if !fs.kernel.names.Load() || again != nil && (again.Pid == 0 || !procfs.IsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
+	}
+	if fs.trust(folder) == view.Changed {
+		return // each user must pass the check in Lookup
 	}
 	if again != nil {
 		fs.takers.Add(again.Pid, again.Unique, folder) // before TellName, so that ExpireNames finds it

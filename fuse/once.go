@@ -37,6 +37,9 @@ func (r *request) withReceipt(fn func(*receipt.Receipt) error) error {
 func (r *request) once(do func() error, done func(result uint64) error) error {
 	return r.withReceipt(func(mine *receipt.Receipt) error {
 		if mine.State() != receipt.Done {
+			if err := r.recheckChange(r.folder, r.facts.Name); err != nil {
+				return err
+			}
 			return do()
 		}
 		if r.receipt.Store(nil); done == nil {

@@ -21,8 +21,11 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 			return r.status(err)
 		}
 	}
+	err := r.recheck(fs.ino(input.NodeId), wantedBy(input.Flags))
+	if err != nil {
+		return r.status(err)
+	}
 	var f *client.File
-	var err error
 	open := func(flags uint32) error {
 		f, err = fs.client.Open(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), flags|fs.openFlags)
 		return err
@@ -59,7 +62,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	var f *client.File
 	attr, err := r.makeOnce(unix.S_IFREG, func() (attr dfs.Attr, err error) {
-		f, attr, err = fs.client.Create(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)
+		f, attr, err = fs.client.Create(r.admitsExisting(input), fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)
 		return attr, err
 	})
 	if err == nil && f == nil { // an earlier process has made it
@@ -84,7 +87,9 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 // pages at each open, unless the client knows that they are valid: another mount may have changed the bytes
 // and set the times back.
 func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, flags uint32, in *gofuse.InHeader) {
-	out.Fh = fs.addFile(f, in, flags)
+	if out.Fh = fs.addFile(f, in, flags); flags&unix.O_TRUNC != 0 {
+		fs.views.Emptied(f.Ino())
+	}
 	if fs.keepsPages(r, f) {
 		out.OpenFlags |= gofuse.FOPEN_KEEP_CACHE
 		if f.ReadUnseen() {

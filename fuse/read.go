@@ -4,7 +4,9 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"dfs"
 	"dfs/client"
+	"dfs/internal/procfs"
 )
 
 // Read fills the kernel's buffer. Fewer bytes mean the end of the file.
@@ -26,4 +28,13 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, input *gofuse.ReadIn, buf []b
 	}
 	r.facts.Read = n
 	return gofuse.ReadResultData(buf[:n]), gofuse.OK
+}
+
+// TakesEnd tells the client whether it may answer a read of pages with the end of the file.
+func (r *request) TakesEnd(ino dfs.Ino, end int64) bool {
+	takes, shrinks := r.fs.views.TakesEnd(ino, r.seen(), uint64(end))
+	if shrinks && r.pid != 0 && procfs.IsOurs() {
+		r.fs.takers.Add(r.pid, r.unique, ino) // the thread may set the size only when it runs again
+	}
+	return takes
 }

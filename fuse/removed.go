@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/fuse/internal/view"
 )
 
 // removedFolder returns the attributes of a folder that the masters no longer have, if a request about a node has failed
@@ -17,9 +18,10 @@ func (fs *fileSystem) removedFolder(node uint64, err error) (attr dfs.Attr, is b
 	if !errors.Is(err, dfs.ESTALE) || ino.IsHidden() || ino == fs.root {
 		return dfs.Attr{}, false
 	}
-	last, is := fs.folders.lastPermissions(ino)
+	last, _ := fs.views.Of(ino, view.Request{})
 	now := dfs.Time{Sec: time.Now().Unix()}
-	return dfs.Attr{Ino: ino, Mode: last[0], UID: last[1], GID: last[2], Atime: now, Mtime: now, Ctime: now}, is
+	attr = dfs.Attr{Ino: ino, Mode: last.Mode, UID: last.UID, GID: last.GID, Atime: now, Mtime: now, Ctime: now}
+	return attr, attr.IsDir()
 }
 
 // orRemoved returns verdict in place of the error of a request about a removed folder.

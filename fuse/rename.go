@@ -17,6 +17,9 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 	from, to := fs.ino(input.NodeId), fs.ino(input.Newdir)
 	fromLease, toLease := fs.client.NameLease(from), fs.client.NameLease(to)
 	err := r.once(func() error {
+		if err := r.recheckChange(to, newName); err != nil {
+			return err
+		}
 		return fs.client.Rename(r, fs.remover(&input.InHeader), from, name, to, newName, input.Flags)
 	}, nil)
 	if err == nil {

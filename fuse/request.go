@@ -43,9 +43,6 @@ type request struct {
 // begin starts a request. The caller must end it.
 func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *request {
 	device.UnmaskRoot(h)
-	if !fs.newRoot.known.Load() {
-		fs.newRoot.returned(h.Pid)
-	}
 	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
 		fs.takers.Remove(h.Pid)
 	}

@@ -3,6 +3,7 @@ package fuse
 import (
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/view"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -17,10 +18,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 		return gofuse.EINTR // a program that has called ftruncate(2) repeats it
 	}
 	var attr dfs.Attr
-	var err error
-	if needsOwner(input.Valid) {
-		err = fs.checkOwner(r, &input.InHeader)
-	}
+	err := r.recheckSetAttr(ino, input.Valid)
 	if err == nil && input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 {
 		if attr, err = fs.client.GetAttr(r, ino); err == nil {
 			err = fs.killSetgid(r, &input.InHeader, &attr)
@@ -37,8 +35,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 		return r.status(err)
 	}
 	fillAttr(&out.Attr, &attr)
-	fs.noteReply(&attr, input.Pid, true)
-	fs.lookups.tellOwner(&attr, true)
+	fs.noteReply(&attr, view.Request{Thread: input.Pid, Certain: true})
 	// The kernel takes this reply over even if an invalidation has overtaken it. So it must request
 	// the attributes again before it uses them.
 	out.SetTimeout(0)

@@ -215,7 +215,7 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 	if fs.readers.Inbox == nil && !fs.resends(srv) {
 		return errOld
 	}
-	fs.newRoot.known.Store(true)
+	fs.views.Forget(fs.root)
 	srv.InodeNotify(gofuse.FUSE_ROOT_ID, attributesOnly, 0)
 	var listed []uint64
 	fs.state.takeRemembered(func(known uint64) {

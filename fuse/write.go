@@ -94,7 +94,14 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 			return 0, err
 		}
 		w.Begins, w.Overtaken = !continues, overtaken
-		return h.WriteWith(r, data, p.Off, w)
+		var n int
+		fs.views.Write(h.Ino(), p.Thread, func() uint64 {
+			if n, err = h.WriteWith(r, data, p.Off, w); n == 0 {
+				return 0
+			}
+			return input.Offset + uint64(n)
+		})
+		return n, err
 	}
 	if p.Unordered {
 		n, err = h.appends.inOrder(p, h.KnownSize, write)

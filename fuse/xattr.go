@@ -16,6 +16,7 @@ import (
 	"dfs"
 	"dfs/client/diskcache"
 	"dfs/fuse/internal/caller"
+	"dfs/internal/access"
 	"dfs/internal/procfs"
 )
 
@@ -68,6 +69,9 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		}
 		return fitXattr(dest, answer)
 	}
+	if err := r.recheckXattr(ino, name, access.Read); err != nil {
+		return 0, r.status(err)
+	}
 	if !isACL(name) {
 		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
 		if name == xattrSELinux && errors.Is(err, dfs.ENODATA) && !hasSELinux() {
@@ -78,6 +82,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		}
 		return fitXattr(dest, value)
 	}
+	fs.views.Hold(ino)
 	value, kept, err := fs.client.GetXattrKept(r, fs.cred(header), ino, name)
 	if !kept {
 		// Without a lease, no recall would invalidate the ACL that the kernel caches. An invalidation
@@ -141,10 +146,8 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
 		return r.status(fs.orders.put(order{word: word, uid: fs.asker(&input.InHeader).UID, folder: fs.ino(input.NodeId), question: value}))
 	}
-	if isACL(name) {
-		if err := fs.checkOwner(r, &input.InHeader); err != nil {
-			return r.status(err)
-		}
+	if err := r.recheckXattr(fs.ino(input.NodeId), name, access.Write); err != nil {
+		return r.status(err)
 	}
 	err := r.once(func() error {
 		return fs.client.SetXattr(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), name, value, flags)
@@ -156,10 +159,8 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string) (status gofuse.Status) {
 	r := fs.begin(opRemoveXattr, cancel, header)
 	defer r.end(&status)
-	if isACL(name) {
-		if err := fs.checkOwner(r, header); err != nil {
-			return r.status(err)
-		}
+	if err := r.recheckXattr(fs.ino(header.NodeId), name, access.Write); err != nil {
+		return r.status(err)
 	}
 	err := r.once(func() error { return fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name) }, nil)
 	if name == dfs.XattrCapability && errors.Is(err, dfs.ENODATA) && !removesXattr(header.Pid) {

@@ -50,7 +50,7 @@ func (t *Set) stripe(thread uint32) *takersStripe {
 	return &t.stripes[thread%uint32(len(t.stripes))]
 }
 
-// Add notes that a thread is about to get a reply about a name in a folder.
+// Add notes that a thread is about to get a reply about a name in a folder, or about the end of a file.
 func (t *Set) Add(thread uint32, request uint64, folder dfs.Ino) {
 	s := t.stripe(thread)
 	s.mu.Lock()

@@ -33,11 +33,14 @@ func (k *Cache) DropPages(g *PageGuard, within data.Span, patience time.Duration
 	for g.uncover() && ctx.Err() == nil {
 		_ = l.WaitLocked(ctx)
 	}
-	l.Mu.Unlock()
+	bare := g.bare()
+	if l.Mu.Unlock(); bare {
+		return true // a needless drop would make the kernel discard attributes
+	}
 	for late := dropLate; ; late = min(2*late, dropLateMax) {
 		l.Mu.Lock()
 		held, alone := g.empty()
-		entered := g.started
+		entered, filled := g.started, g.filled
 		l.Mu.Unlock()
 		// The page of a write is locked and empty, or has old bytes.
 		others, single := k.dropping(ctx, g.Ino, data.Rest(within, held)), k.dropping(ctx, g.Ino, alone)
@@ -46,6 +49,11 @@ func (k *Cache) DropPages(g *PageGuard, within data.Span, patience time.Duration
 			continue
 		case dropFailed:
 			return false
+		}
+		if within == data.Everything && ctx.Err() == nil {
+			l.Mu.Lock()
+			g.emptied = filled + 1
+			l.Mu.Unlock()
 		}
 		t := time.NewTimer(dropAlone)
 		defer t.Stop()

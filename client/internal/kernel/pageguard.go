@@ -25,6 +25,8 @@ type PageGuard struct {
 	started uint64 // counts requests that may wait for a lease
 	Writes  int    // that reads wait for, see BeginWrite
 
+	filled  uint64      // counts requests that have given the kernel pages
+	emptied uint64      // filled+1 when the kernel last dropped them all
 	dropped time.Time   // when the kernel was last made to drop pages
 	reread  []data.Span // pages that it may have read again since
 	Loose   loosePages
@@ -52,14 +54,15 @@ const (
 
 // PageUse is a request of the kernel about pages of a file.
 type PageUse struct {
-	Span  data.Span
-	Kind  PageKind
-	state PageState
-	lease *lease.Entry // that covers the request; nil while it waits
-	round uint64       // lease.Table.Round when the lease was there
-	Got   []byte       // of a read of whole pages: the reply
-	old   bool         // of a write: the kernel has read bytes again that it writes over
-	free  []data.Span  // of a write: pages that the kernel has read meanwhile, so that the write has none of them locked
+	Span    data.Span
+	Kind    PageKind
+	state   PageState
+	lease   *lease.Entry // that covers the request; nil while it waits
+	round   uint64       // lease.Table.Round when the lease was there
+	Got     []byte       // of a read of whole pages: the reply
+	Refused bool         // of a read: the kernel gets no bytes
+	old     bool         // of a write: the kernel has read bytes again that it writes over
+	free    []data.Span  // of a write: pages that the kernel has read meanwhile, so that the write has none of them locked
 }
 
 func (u *PageUse) reads() bool { return u.Kind == pageRead || u.Kind == PageDirect }
@@ -161,6 +164,9 @@ func (g *PageGuard) Add(u *PageUse) {
 // that the kernel gets old bytes in the pages that they write to.
 func (g *PageGuard) remove(u *PageUse) {
 	g.uses = slices.DeleteFunc(g.uses, func(o *PageUse) bool { return o == u })
+	if !u.Refused {
+		g.filled++
+	}
 	if !u.reads() {
 		return
 	}
@@ -189,6 +195,11 @@ func (g *PageGuard) empty() (all, writes []data.Span) {
 		}
 	}
 	return all, writes
+}
+
+// bare reports whether the kernel has no bytes of the file, and is about to get none.
+func (g *PageGuard) bare() bool {
+	return g.emptied > g.filled && !slices.ContainsFunc(g.uses, func(u *PageUse) bool { return u.Kind != pageRead || u.state != pageWaiting })
 }
 
 // uncover takes the lease away from reads that are not replied to yet, because how long that takes

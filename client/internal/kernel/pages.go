@@ -86,7 +86,7 @@ func (k *Cache) LeavePages(g *PageGuard, u *PageUse) {
 	l := k.leases
 	l.Mu.Lock()
 	g.remove(u)
-	kept := !u.reads() || k.coversPages(g, u)
+	kept := !u.reads() || u.Refused || k.coversPages(g, u)
 	if !kept {
 		g.dropped = time.Now()
 	}

@@ -27,6 +27,9 @@ func (l *Table) bounds() (inodes, names int) {
 // +checklocks:l.Mu
 func (l *Table) WakeEvictLocked() {
 	nodesMax, namesMax := l.bounds()
+	if l.unevicted > nodesMax { // they are in use, and each try would pass them all
+		nodesMax = l.unevicted + l.unevicted/evictShare
+	}
 	if len(l.inodes) > nodesMax || l.names > namesMax || len(l.Evicted) > ReturnsMax {
 		l.Evicting.Wake()
 	}
@@ -83,11 +86,11 @@ func (l *Table) Evictable(n *Entry) bool {
 	return n.Idle() && (n.Leaf || !l.on.HasNames(n.Ino))
 }
 
-// TakeEvicted returns what EvictNameless has evicted.
+// TakeEvicted ends a round of evictions, and returns what EvictNameless has evicted.
 func (l *Table) TakeEvicted() (back []*metapb.Returned) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	back, l.Evicted = l.Evicted, nil
+	back, l.Evicted, l.unevicted = l.Evicted, nil, len(l.inodes)
 	return back
 }
 

@@ -56,6 +56,7 @@ type Table struct {
 	order     order.List[*Entry] // the least recently used first
 	names     int                // cached names of all folders
 	Evicted   []*metapb.Returned // evicted leases that the leader has not heard of
+	unevicted int                // inodes that the last round of evictions has left
 	nameless  []dfs.Ino          // without a name, to be evicted
 	kept      []*Entry           // stale folders whose changes the leader notes, the oldest first
 	former    former
@@ -121,6 +122,8 @@ type Entry struct {
 	// What the kernel has got under it.
 	Opened     bool     // it was opened under this lease, so the kernel's pages are valid
 	Own        bool     // the file was made or emptied under this lease, and no write since was lost
+	Sized      bool     // it has the size for sure
+	Bypassed   bool     // a write under this lease was lost, or did not go through the pages
 	ShownMtime dfs.Time // the mtime that the kernel was sent last
 	Asks       uint64   // reads that have asked, since mtime is AsksOf, whether their pages are valid
 	AsksOf     dfs.Time

@@ -187,10 +187,11 @@ func SeesAll() bool {
 // ReadsAll reports whether a thread has a capability to read each file, as backup programs do.
 func ReadsAll(thread uint32) bool {
 	status, _ := procfs.Read(thread, "status") // without it there is none
-	has, _ := strconv.ParseUint(string(bytes.TrimSpace(procfs.Field(status, "CapEff"))), 16, 64)
-	if has&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) == 0 {
-		return false
-	}
+	return effective(status)&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) != 0 && sharesUsers(thread)
+}
+
+// sharesUsers reports whether a thread is in the user namespace of this process.
+func sharesUsers(thread uint32) bool {
 	its, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/user", thread))
 	ours, _ := os.Readlink("/proc/self/ns/user")
 	return err == nil && its == ours

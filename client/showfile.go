@@ -1,0 +1,32 @@
+package client
+
+import (
+	"context"
+
+	"dfs"
+	"dfs/internal/wait"
+)
+
+// ShowFile is for package fuse, before it replies with the attributes of a file. The kernel may discard that reply, and read on
+// with its old size and pages. So if the file is open, ShowFile waits until pages that have outlived their lease are gone. If
+// another client may have extended it, it then calls grow, which reports whether it has raised the kernel's size.
+func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, size uint64) bool) error {
+	in := fs.find(a.Ino)
+	if in == nil {
+		return nil
+	}
+	defer in.release()
+	for in.hasOldPages() {
+		if err := wait.Pause(ctx, coverPause); err != nil {
+			return err
+		}
+	}
+	fs.kernel.Grow(&in.pages, a, func() bool { return grow(a.Ino, a.Size) })
+	return nil
+}
+
+func (in *inode) hasOldPages() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.stale.drops > 0
+}

@@ -1,0 +1,9 @@
+// Package view tracks which permissions and size the kernel has for each inode.
+//
+// The kernel discards a reply with attributes if an invalidation or a write has overlapped it, and then goes on with the
+// attributes that it had, however old. It does not tell the mount. So new permissions are in doubt until a thread has sent a
+// request and taken its reply with no such disturbance in between. Meanwhile the kernel may cache no reply, which also
+// spares it further invalidations, and the mount repeats its checks.
+//
+// The package sends nothing itself.
+package view

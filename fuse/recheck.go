@@ -1,0 +1,185 @@
+package fuse
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/fuse/internal/view"
+	"dfs/internal/access"
+	"dfs/internal/procfs"
+)
+
+// The kernel checks permissions by itself, but not always against the current attributes: see package view.
+// This file repeats those checks. It finds the caller in /proc, and leaves the kernel's verdict on one that it cannot see.
+
+// seen returns the request for package view.
+func (r *request) seen() view.Request { return view.Request{Thread: r.pid, Began: r.facts.Began} }
+
+// trust says whether the kernel has the permissions that it was told last.
+func (fs *fileSystem) trust(ino dfs.Ino) view.Trust {
+	_, trust := fs.views.Of(ino, view.Request{})
+	return trust
+}
+
+// recheck refuses a caller whom the kernel may have admitted by old permissions.
+func (r *request) recheck(ino dfs.Ino, want uint32) error {
+	_, trust := r.fs.views.Of(ino, r.seen())
+	if trust == view.Sure {
+		return nil
+	}
+	attr, err := r.fs.client.GetAttr(r, ino)
+	if err != nil {
+		return unlessGone(err)
+	}
+	if err = r.callerMay(&attr, want); errors.Is(err, dfs.EACCES) && trust == view.Inherited {
+		// Most likely nothing has changed, and the thread acts for another user, as below an overlay. The kernel checks again.
+		return dfs.ESTALE
+	}
+	return err
+}
+
+// unlessGone leaves the verdict on a removed inode to the request itself.
+func unlessGone(err error) error {
+	if errors.Is(err, dfs.ESTALE) || errors.Is(err, dfs.ENOENT) {
+		return nil
+	}
+	return err
+}
+
+// callerMay returns EACCES if /proc shows that the caller lacks some access.
+func (r *request) callerMay(attr *dfs.Attr, want uint32) error {
+	if all := want * 0o111; attr.Mode&all == all && attr.Flags&dfs.FlagAccessACL == 0 {
+		return nil
+	}
+	capabilities := uint64(1 << unix.CAP_DAC_OVERRIDE)
+	if want&access.Write == 0 {
+		capabilities |= 1 << unix.CAP_DAC_READ_SEARCH
+	}
+	return r.may(attr, want, r.fs.callers.Candidates(r.pid, r.uid, attr, capabilities))
+}
+
+// may returns EACCES if there are users, and none of them has some access.
+func (r *request) may(attr *dfs.Attr, want uint32, users []dfs.Cred) (err error) {
+	for _, user := range users {
+		var acl []byte
+		if access.NeedsACL(attr, &user) {
+			if acl, err = r.fs.client.GetXattr(r, dfs.Cred{Checked: true}, attr.Ino, dfs.XattrAccessACL); err != nil && !errors.Is(err, dfs.ENODATA) {
+				return err
+			}
+		}
+		if err = access.May(attr, acl, &user, want); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// wantedBy returns the access that the flags of an open need.
+func wantedBy(flags uint32) uint32 {
+	if flags&openToRun != 0 {
+		return access.Exec
+	}
+	want := [...]uint32{access.Read, access.Write, access.Read | access.Write, access.Read | access.Write}[flags&unix.O_ACCMODE]
+	if flags&unix.O_TRUNC != 0 {
+		want |= access.Write
+	}
+	return want
+}
+
+// recheckFolder refuses the attributes of a folder to a thread that needs them to open or enter it, and may do neither.
+// The kernel sends no other request for that.
+func (r *request) recheckFolder(attr *dfs.Attr) error {
+	if r.fs.trust(attr.Ino) != view.Changed || r.callerMay(attr, access.Exec) == nil || r.callerMay(attr, access.Read) == nil {
+		return nil
+	}
+	if call, _ := procfs.Call(r.pid); slices.Contains([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_CHDIR, unix.SYS_FCHDIR}, call) {
+		r.fs.views.Disturb(attr.Ino, func() {}) // the kernel does not get this reply
+		return dfs.EACCES
+	}
+	return nil
+}
+
+// recheckXattr is recheck for an extended attribute.
+func (r *request) recheckXattr(ino dfs.Ino, name string, want uint32) error {
+	switch {
+	case isACL(name) && want == access.Write:
+		return r.recheckOwner(ino)
+	case strings.HasPrefix(name, dfs.XattrUser):
+		return r.recheck(ino, want)
+	}
+	return nil
+}
+
+// recheckSetAttr is recheck for a change of attributes.
+func (r *request) recheckSetAttr(ino dfs.Ino, valid uint32) error {
+	const now = gofuse.FATTR_ATIME_NOW | gofuse.FATTR_MTIME_NOW
+	switch {
+	case valid&gofuse.FATTR_SIZE != 0 && valid&gofuse.FATTR_FH != 0:
+	case valid&gofuse.FATTR_SIZE != 0:
+		return r.recheck(ino, access.Write)
+	case valid&(gofuse.FATTR_MODE|gofuse.FATTR_UID|gofuse.FATTR_GID) != 0, valid&(gofuse.FATTR_ATIME|gofuse.FATTR_MTIME) != 0 && valid&now != now:
+		return r.recheckOwner(ino)
+	}
+	return nil
+}
+
+// recheckOwner refuses a former owner. The kernel compares the caller with the owner that it has cached, even if those
+// attributes are invalid.
+func (r *request) recheckOwner(ino dfs.Ino) error {
+	told, trust := r.fs.views.Of(ino, r.seen())
+	if r.uid == 0 || trust == view.Sure && told.UID == 0 { // the kernel has admitted only root
+		return nil
+	}
+	attr, err := r.fs.client.GetAttr(r, ino)
+	if err != nil || trust == view.Sure && told.UID == attr.UID {
+		return unlessGone(err)
+	}
+	users := r.fs.callers.Candidates(r.pid, r.uid, &attr, 1<<unix.CAP_FOWNER|1<<unix.CAP_CHOWN)
+	switch {
+	case r.uid == attr.UID || slices.ContainsFunc(users, func(u dfs.Cred) bool { return u.UID == 0 || u.UID == attr.UID }):
+	case len(users) > 0:
+		return dfs.EPERM
+	case trust != view.Inherited && told.UID != attr.UID: // the kernel repeats a call by path, with new attributes
+		return dfs.ESTALE
+	}
+	return nil
+}
+
+// recheckChange is recheck for a change of a name. Only an owner may remove one from a sticky folder.
+func (r *request) recheckChange(folder dfs.Ino, name string) error {
+	if folder == 0 {
+		return nil
+	}
+	if err := r.recheck(folder, access.Write|access.Exec); err != nil {
+		return err
+	}
+	rights, _ := r.fs.views.Of(folder, r.seen())
+	if ops := r.fs.metrics; rights.Mode&unix.S_ISVTX == 0 || r.op != &ops[opUnlink] && r.op != &ops[opRmdir] && r.op != &ops[opRename] {
+		return nil
+	}
+	victim, err := r.fs.client.Lookup(r, dfs.Cred{Checked: true}, folder, name)
+	if err != nil {
+		return nil // the removal finds that too
+	}
+	if err = r.recheckOwner(victim.Ino); errors.Is(err, dfs.EPERM) && r.fs.callers.UserOf(r.pid) == rights.UID {
+		return nil
+	}
+	return err
+}
+
+// admitsExisting checks the caller of an open with O_CREAT if another mount has made the file since the lookup. The kernel takes
+// it for the caller's own, and checks nothing. After ESTALE it looks the name up again, and does.
+func (r *request) admitsExisting(in *gofuse.CreateIn) context.Context {
+	return access.WithOpenCheck(r, func(attr *dfs.Attr) error {
+		if r.may(attr, wantedBy(in.Flags), []dfs.Cred{r.fs.callerOf(&in.InHeader)}) != nil {
+			return dfs.ESTALE
+		}
+		return nil
+	})
+}

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// These tests make the kernel discard replies with attributes: see fuse/internal/view.
+
+// openOn makes a file on one mount, and opens it there and on another one.
+func openOn(t *testing.T, a, b *mount, name, text string) (writer, reader *os.File) {
+	t.Helper()
+	writer, err := os.Create(filepath.Join(a.dir, name))
+	must(t, err)
+	_, err = writer.WriteString(text)
+	must(t, err)
+	reader, err = os.Open(filepath.Join(b.dir, name))
+	must(t, err)
+	t.Cleanup(func() { must(t, errors.Join(writer.Close(), reader.Close())) })
+	return writer, reader
+}
+
+func openIn(folder *os.File, name string, flags int) error {
+	fd, err := unix.Openat(int(folder.Fd()), name, flags|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return err
+	}
+	return unix.Close(fd)
+}
+
+// folderOn makes a folder with a file f on one mount, and opens it on another one.
+func folderOn(t *testing.T, a, b *mount, name string) (path string, folder *os.File) {
+	t.Helper()
+	path = filepath.Join(a.dir, name)
+	must(t, errors.Join(os.Mkdir(path, 0o755), os.WriteFile(path+"/f", nil, 0o644)))
+	folder, err := os.Open(filepath.Join(b.dir, name))
+	must(t, err)
+	t.Cleanup(func() { must(t, folder.Close()) })
+	return path, folder
+}
+
+func TestBusyMountHidesNoChange(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := c.mount(t), c.mount(t)
+	t.Run("append", func(t *testing.T) {
+		writer, reader := openOn(t, a, b, "log", "")
+		var written atomic.Int64
+		spin(t, 1, func(int) error {
+			time.Sleep(time.Millisecond)
+			n, err := writer.WriteString("x")
+			written.Add(int64(n))
+			return err
+		})
+		for i := range 60 {
+			time.Sleep(2 * time.Millisecond)
+			want := written.Load()
+			if i%2 == 0 {
+				if end, err := reader.Seek(0, io.SeekEnd); end < want {
+					t.Fatalf("the end is at %d after %d bytes: %v", end, want, err)
+				}
+			} else if last := []byte{0}; want > 0 {
+				if _, err := reader.ReadAt(last, want-1); last[0] != 'x' {
+					t.Fatalf("byte %d is %q: %v", want, last, err)
+				}
+			}
+		}
+	})
+	t.Run("truncate", func(t *testing.T) {
+		writer, reader := openOn(t, a, b, "cut", "x")
+		var rounds, zeros atomic.Int64
+		spin(t, 1, func(int) error {
+			_, err := writer.WriteAt([]byte("xxxxxxxx"), 0)
+			time.Sleep(time.Duration(rounds.Add(1)%8) * time.Millisecond)
+			return errors.Join(err, writer.Truncate(1))
+		})
+		for got := make([]byte, 8); rounds.Load() < 80 && !t.Failed(); time.Sleep(100 * time.Microsecond) {
+			if n, _ := reader.ReadAt(got, 0); bytes.Contains(got[:n], []byte{0}) {
+				zeros.Add(1)
+			}
+		}
+		if zeros.Load() > 3 { // a starved mount cannot tell how long a read has waited for it
+			t.Errorf("%d reads have returned zeros", zeros.Load())
+		}
+	})
+	t.Run("chmod", func(t *testing.T) {
+		path, folder := folderOn(t, a, b, "busy")
+		spin(t, 1, func(int) error {
+			time.Sleep(time.Millisecond)
+			return errors.Join(os.Symlink("x", path+"/link"), os.Remove(path+"/link"))
+		})
+		open := func() error { return openIn(folder, "f", unix.O_RDONLY) }
+		for range 30 {
+			must(t, os.Chmod(path, 0o755))
+			must(t, eventually(time.Minute, "access", func() error { return asStranger(open) }))
+			must(t, os.Chmod(path, 0o700))
+			must(t, strangerMay(false, open))
+		}
+	})
+	t.Run("create", func(t *testing.T) {
+		path, folder := folderOn(t, a, b, "common")
+		must(t, os.Chmod(path, 0o777))
+		for i := range 60 {
+			name, made := fmt.Sprint(i), make(chan error)
+			go func() { made <- unix.Mknod(filepath.Join(path, name), 0o600, 0) }()
+			time.Sleep(time.Duration(i%6) * 200 * time.Microsecond)
+			err := asStranger(func() error { return openIn(folder, name, unix.O_CREAT|unix.O_RDWR) })
+			if roots := <-made == nil; roots && !errors.Is(err, unix.EACCES) || !roots && err != nil {
+				t.Fatalf("root has made the file: %v, and a stranger's open gets: %v", roots, err)
+			}
+		}
+	})
+	t.Run("sticky", func(t *testing.T) {
+		path, folder := folderOn(t, a, b, "sticky")
+		must(t, unix.Chmod(path, 0o1777))
+		must(t, asStranger(func() error { return openIn(folder, "mine", unix.O_CREAT) }))
+		writer, err := os.Open(path + "/mine")
+		must(t, err)
+		must(t, asStranger(func() error {
+			return errors.Join(openIn(folder, "other", unix.O_CREAT), openIn(folder, "mine", unix.O_RDONLY))
+		}))
+		must(t, errors.Join(writer.Chown(0, 0), writer.Close()))
+		if err := asStranger(func() error { return unix.Unlinkat(int(folder.Fd()), "mine", 0) }); !errors.Is(err, unix.EPERM) {
+			t.Errorf("the former owner removes the file: %v", err)
+		}
+		must(t, asStranger(func() error { return unix.Unlinkat(int(folder.Fd()), "other", 0) }))
+	})
+}
+
+func TestCallsThatWaitForAStoppedMountSeeTheChanges(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := c.mount(t), c.mount(t)
+	writer, reader := openOn(t, a, b, "file", "old")
+	path, folder := folderOn(t, a, b, "folder")
+	fd := int(reader.Fd())
+	reads := func(want string) error {
+		got := make([]byte, 64)
+		if n, err := unix.Pread(fd, got, 0); err != nil || !bytes.Equal(got[:n], []byte(want)) {
+			return fmt.Errorf("read %q, want %q: %v", got[:max(n, 0)], want, err)
+		}
+		return nil
+	}
+	open := func() error { return openIn(folder, "f", unix.O_RDONLY) }
+	must(t, errors.Join(reads("old"), strangerMay(true, open)))
+	worker := b.worker()
+	must(t, syscall.Kill(worker, syscall.SIGSTOP))
+	_, err := writer.WriteAt([]byte("new and longer"), 0)
+	errs := []error{nil, nil, err, writer.Sync(), os.Chmod(path, 0o700)}
+	var calls sync.WaitGroup
+	calls.Go(func() { errs[0] = reads("new and longer") })
+	calls.Go(func() { errs[1] = strangerMay(false, open) })
+	time.Sleep(100 * time.Millisecond)
+	must(t, syscall.Kill(worker, syscall.SIGCONT))
+	calls.Wait()
+	must(t, errors.Join(errs...))
+}
