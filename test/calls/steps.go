@@ -88,7 +88,7 @@ func (g *generator) next() step {
 
 // placeOf returns where the open folder of a path is now. A path in a removed folder begins at the root instead.
 //
-// The kernel looks for rings in its own tree, which has an open folder where it was last looked up (see docs/manual/posix.md).
+// The kernel looks for rings in its own tree, which has an open folder where it was last looked up (see docs/manual/guarantees.md).
 // So the program looks such a folder up before a rename. It does not do that for source and target themselves.
 func (g *generator) placeOf(p *path) string {
 	if p.slot < 0 {

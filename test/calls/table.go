@@ -202,7 +202,7 @@ func (r race) run(t *testing.T, programs [2]*program) {
 		return
 	}
 	must(t, unix.Ftruncate(fds[0], int64(2*r.rounds*r.size)))
-	// The second kernel must know the size before the race, or a store may get SIGBUS: see docs/manual/posix.md.
+	// The second kernel must know the size before the race, or a store may get SIGBUS: see docs/manual/guarantees.md.
 	must(t, unix.Fstat(fds[1], &unix.Stat_t{}))
 	both(0, r.rounds, func(writer, round int) int { return (2*round + writer) * r.size })
 	data, err := os.ReadFile(filepath.Join(dirs[1], name))

@@ -31,7 +31,7 @@ func spin(t *testing.T, threads int, fn func(thread int) error) {
 }
 
 // secondLooks excuses a race of Linux. It marks attributes as valid before it has stored them, so a call in that
-// microsecond gets the old ones: see docs/manual/posix.md. That happens less than once in 1,000 rounds.
+// microsecond gets the old ones: see docs/manual/guarantees.md. That happens less than once in 1,000 rounds.
 type secondLooks struct{ left int }
 
 func newSecondLooks(rounds int) *secondLooks { return &secondLooks{left: 1 + rounds/1000} }

@@ -194,6 +194,6 @@ func TestInotifyReportsThisMountOnly(t *testing.T) {
 		at += unix.SizeofInotifyEvent + length
 	}
 	if !slices.Equal(names, []string{"here"}) {
-		t.Errorf("inotify tells of %q, docs/manual/posix.md says that it tells of what was made here", names)
+		t.Errorf("inotify tells of %q, docs/manual/guarantees.md says that it tells of what was made here", names)
 	}
 }
