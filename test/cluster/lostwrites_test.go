@@ -190,3 +190,22 @@ func TestFullServersCostNoWriteThatNobodyNeeds(t *testing.T) {
 		b.contents(f.Ino(), data)
 	})
 }
+
+func TestCloseReportsTheWritesThatFullServersCost(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		f := a.file(dfs.RootIno, "f")
+		defer f.Release()
+		for _, s := range c.chunks {
+			c.leave(s, 0)
+		}
+		time.Sleep(10 * time.Second)
+		a.put(f, content(1, 2<<20), 0)
+		var err error
+		for end := time.Now().Add(5 * time.Minute); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+			_, err = f.Write(t.Context(), []byte("x"), 2<<20)
+		}
+		a.want("write", err, dfs.ENOSPC)
+		a.want("close", f.Flush(t.Context()), dfs.ENOSPC)
+	})
+}
