@@ -26,6 +26,8 @@ type Mover interface {
 	Gather(ctx context.Context, list []dfs.FileExtent) error
 	// CopyBytes writes bytes one after the other into a file without a name, which exists while use runs.
 	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
+	// AreZeros reports whether parts of records can be read, and have only zeros.
+	AreZeros(ctx context.Context, parts []dfs.FileExtent) bool
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

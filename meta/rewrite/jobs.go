@@ -31,6 +31,8 @@ type Mover interface {
 	CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout dfs.Layout, use func(holder dfs.Ino) error) error
 	// CanRead reports whether a mount could read all bytes of an extent.
 	CanRead(ctx context.Context, e dfs.FileExtent) (bool, error)
+	// AreZeros reports whether parts of records can be read, and have only zeros.
+	AreZeros(ctx context.Context, parts []dfs.FileExtent) bool
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

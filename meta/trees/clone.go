@@ -25,6 +25,7 @@ type cloning struct {
 	t       *Jobs
 	job     *meta.TreeJob
 	planned query.ClonePlan
+	padded  map[recordID]bool // records that have nothing but bytes of the clone and zeros
 }
 
 func (c *cloning) run(ctx context.Context) (err error) {
@@ -208,23 +209,8 @@ func (c *cloning) dropSnapshot(ctx context.Context) error {
 }
 
 // unpack writes those bytes of the clone again that share a record with other files.
-func (c *cloning) unpack(ctx context.Context) (err error) {
-	t := c.t
-	var mover repair.Mover
-	defer func() {
-		if mover != nil {
-			err = cmp.Or(err, mover.Close())
-		}
-	}()
-	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0; {
-		var list []dfs.FileExtent
-		err := c.t.walk(ctx, func(v meta.View) (err error) {
-			list, at, err = query.ForeignExtents(v, c.job, at, cloneLook)
-			return err
-		})
-		if err == nil && len(list) > 0 && mover == nil {
-			mover, err = t.term.OpenMover(ctx)
-		}
+func (c *cloning) unpack(ctx context.Context) error {
+	return c.eachForeign(ctx, func(mover repair.Mover, list []dfs.FileExtent) (err error) {
 		for err == nil && len(list) > 0 {
 			n := 0
 			for size := 0; n < min(len(list), repair.GatherPieces) && size < area.UnpackBytes; n++ {
@@ -237,8 +223,35 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 		} else if err != nil {
 			return fmt.Errorf("cannot write the bytes of small files yet: %s", err.Error()) // no verdict: a chunk server may come back
 		}
+		return nil
+	})
+}
+
+// eachForeign calls fn, part by part, with the extents of the clone whose records have other bytes too.
+func (c *cloning) eachForeign(ctx context.Context, fn func(repair.Mover, []dfs.FileExtent) error) (err error) {
+	var mover repair.Mover
+	defer func() {
+		if mover != nil {
+			err = cmp.Or(err, mover.Close())
+		}
+	}()
+	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0 && err == nil; {
+		var list []dfs.FileExtent
+		err = c.t.walk(ctx, func(v meta.View) (err error) {
+			list, at, err = query.ForeignExtents(v, c.job, at, cloneLook)
+			return err
+		})
+		if err == nil && len(list) > 0 && mover == nil {
+			mover, err = c.t.term.OpenMover(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot look at the bytes of small files yet: %s", err.Error()) // no verdict
+		}
+		if list = c.withoutPadded(ctx, mover, list); len(list) > 0 {
+			err = fn(mover, list)
+		}
 	}
-	return nil
+	return err
 }
 
 // name gives the whole clone its name.

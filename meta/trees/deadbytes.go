@@ -13,32 +13,20 @@ import (
 // dropDeadBytes rewrites the records that a clone of a whole area has only in part. The rest was removed or overwritten in
 // the source, and the clone's mounts must not get it. The source moves too, so its next clone writes nothing.
 // This only saves space: unpack gives the clone its own copy of all that is left.
-func (c *cloning) dropDeadBytes(ctx context.Context) (err error) {
-	var mover repair.Mover
-	defer func() {
-		if mover != nil {
-			err = cmp.Or(err, mover.Close())
-		}
-	}()
-	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0 && err == nil; {
+func (c *cloning) dropDeadBytes(ctx context.Context) error {
+	return c.eachForeign(ctx, func(mover repair.Mover, partial []dfs.FileExtent) error {
 		var pieces []repair.Piece
-		err = c.t.walk(ctx, func(v meta.View) (err error) {
-			var partial []dfs.FileExtent
-			if partial, at, err = query.ForeignExtents(v, c.job, at, cloneLook); err == nil && len(partial) > 0 {
-				pieces, err = c.withSource(ctx, v, partial)
-			}
+		err := c.t.walk(ctx, func(v meta.View) (err error) {
+			pieces, err = c.withSource(ctx, v, partial)
 			return err
 		})
-		if err == nil && len(pieces) > 0 && mover == nil {
-			mover, err = c.t.term.OpenMover(ctx)
-		}
 		for _, batch := range repair.Batches(pieces) {
 			if err == nil {
 				err = repair.MoveTogether(ctx, c.t.group, mover.CopyBytes, batch)
 			}
 		}
-	}
-	return err
+		return err
+	})
 }
 
 // withSource returns the bytes of some extents of the clone, with those rows of the clone and its source that have no others.

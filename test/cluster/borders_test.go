@@ -212,3 +212,37 @@ func TestCloneOfAnAreaHasNoBytesThatWereRemovedFromIt(t *testing.T) {
 		c.sound()
 	})
 }
+
+func TestCloneOfAnAreaSharesPackedFilesUnlessANeighbourWasRemoved(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		source, target := u.mkdir(dfs.RootIno, "source"), u.mkdir(dfs.RootIno, "target")
+		c.ok(c.tryQuota(source))
+		c.ok(c.tryQuota(target))
+		var files []*client.File
+		for _, name := range []string{"a", "secret", "b"} {
+			files = append(files, u.file(source, name))
+		}
+		for _, f := range files {
+			u.put(f, content(1, 101), 0)
+		}
+		u.ok("sync", u.fs.Sync(t.Context()))
+		files[1].Release()
+		place := func(dir dfs.Ino, name string) string {
+			_, list := c.rowsOf(u.find(dir, name))
+			return fmt.Sprint(list[0].Chunk, list[0].Record)
+		}
+		clone := func(name string) string {
+			c.jobIs(c.startTree("/target", cloneOf("/source", name)), "done")
+			u.reads("/target/"+name+"/b", content(1, 101))
+			return place(u.find(target, name), "b")
+		}
+		packed := place(source, "secret")
+		is(u, "the record of a clone", clone("1"), packed)
+		u.unlink(source, "secret")
+		cleaned := clone("2")
+		is(u, "a clone has the removed file's record", cleaned == packed, false)
+		is(u, "the record of the source", place(source, "b"), cleaned)
+		is(u, "the record of the next clone", clone("3"), cleaned)
+	})
+}

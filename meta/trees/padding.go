@@ -1,0 +1,71 @@
+package trees
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"dfs"
+	"dfs/meta/repair"
+)
+
+// A mount aligns the files in a record, and fills the gaps with zeros. By the rows alone such a gap could as well be a removed
+// file, so a clone reads it. That is far cheaper than a rewrite, after which the new records would have gaps again.
+
+// paddingAtOnce is how many records are read at the same time.
+const paddingAtOnce = 16
+
+// recordID names a record.
+type recordID struct {
+	chunk dfs.ChunkID
+	at    uint32
+}
+
+func recordOf(e dfs.FileExtent) recordID { return recordID{e.Chunk, e.Record} }
+
+// withoutPadded takes those records out of a result of query.ForeignExtents whose other bytes are only padding.
+func (c *cloning) withoutPadded(ctx context.Context, mover repair.Mover, list []dfs.FileExtent) []dfs.FileExtent {
+	var reads errgroup.Group
+	reads.SetLimit(paddingAtOnce)
+	blank := make([]bool, len(list)) // by the first extent of each record
+	for from, to := 0, 0; from < len(list); from = to {
+		for to < len(list) && recordOf(list[to]) == recordOf(list[from]) {
+			to++
+		}
+		if gaps, is := paddingOf(list[from:to]), &blank[from]; gaps != nil && !c.padded[recordOf(list[from])] {
+			reads.Go(func() error {
+				*is = mover.AreZeros(ctx, gaps)
+				return nil
+			})
+		}
+	}
+	_ = reads.Wait() // a record that cannot be read stays in the list
+	if c.padded == nil {
+		c.padded = map[recordID]bool{}
+	}
+	for i, is := range blank {
+		if is {
+			c.padded[recordOf(list[i])] = true
+		}
+	}
+	return slices.DeleteFunc(list, func(e dfs.FileExtent) bool { return c.padded[recordOf(e)] })
+}
+
+// paddingOf returns the gaps between the sorted extents of one record, or nil if one of them cannot be padding.
+func paddingOf(record []dfs.FileExtent) (gaps []dfs.FileExtent) {
+	covered := uint32(0)
+	for _, e := range record {
+		if gap := e; e.Start > covered {
+			if gap.Start, gap.Len = covered, e.Start-covered; gap.Len >= dfs.PageBytes {
+				return nil
+			}
+			gaps = append(gaps, gap)
+		}
+		covered = max(covered, e.Start+e.Len)
+	}
+	if covered < record[0].RecordLen {
+		return nil
+	}
+	return gaps
+}
