@@ -22,7 +22,7 @@ type Listing struct {
 }
 
 // ReadDir lists up to limit entries behind the one with that cookie; 0 begins. With plus, each
-// entry has its Attr. A Listing may be shorter than limit before the end.
+// entry has its Attr, unless the inode was just removed or is unavailable. A Listing may be shorter than limit before the end.
 func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, err error) {
 	limit = max(1, min(limit, ahead.ListMax))
 	at := fs.leases.Now()
@@ -61,6 +61,7 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 // requests as many as it can, and keeps the rest, unless the folder has changed since the last part.
 func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, lease.RequestTime, error) {
 	req := &metapb.ReadDirRequest{Ino: uint64(ino), Cookie: cookie, Limit: uint32(limit), Plus: plus, Cred: rpc.CredToProto(cred)}
+	req.PlusOptional = fs.kernel.Present() && !ino.IsHidden()
 	if cookie != 0 && cred.Checked && fs.leases.HasPage(ino) {
 		req.Limit = ahead.ListMax
 	}

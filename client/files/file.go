@@ -227,6 +227,11 @@ func (file *File) ReadDir(n int) (list []fs.DirEntry, err error) {
 			return list, failed("readdir", file.name, err)
 		}
 		for _, e := range part.Entries {
+			if e.Attr.Ino == 0 {
+				if e.Attr, err = file.fs.client.GetAttr(file.fs.ctx, e.Ino); err != nil && !errors.Is(err, dfs.ESTALE) && !errors.Is(err, dfs.ENOENT) {
+					return list, failed("readdir", file.name, err)
+				}
+			}
 			if file.off = int64(e.Cookie); e.Attr.Ino != 0 { // else it was removed meanwhile
 				list = append(list, fs.FileInfoToDirEntry(&info{e.Name, e.Attr}))
 			}

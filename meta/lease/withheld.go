@@ -169,13 +169,3 @@ func (t *Table) Stuck() (ids []dfs.SessionID) {
 	slices.Sort(ids)
 	return ids
 }
-
-// WithoutOthers returns those of some inodes on which no other session has an exclusive lease.
-func (t *Table) WithoutOthers(session dfs.SessionID, inos []dfs.Ino) []dfs.Ino {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(inos), func(ino dfs.Ino) bool {
-		le := t.inodes[Present(ino)]
-		return le != nil && len(le.leases) > 0 && le.leases[0].exclusive && le.leases[0].session.id != session
-	})
-}

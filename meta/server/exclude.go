@@ -29,7 +29,8 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		_, written := slices.BinarySearch(changed.Written, ino)
 		return written
 	})
-	if inos, err = l.withWanted(session, inos, wanted); err != nil {
+	extra, err := l.smallWanted(inos, wanted)
+	if err != nil {
 		return nil, nil, err
 	}
 	unlock, err := l.leases.LockNames(ctx, names)
@@ -37,7 +38,14 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		return nil, nil, err
 	}
 	guard := slices.ContainsFunc(commands, func(c meta.Command) bool { return meta.TraitsOf(c.Op).Guards })
-	if err := l.leases.ChangeKeeping(ctx, session, inos, same, guard); err != nil {
+	needed := inos
+	err = l.leases.Optionally(ctx, session, extra, true, l.history.SpaceIsShort, func(ctx context.Context, extra []dfs.Ino) error {
+		if inos = needed; len(extra) > 0 {
+			inos = slices.Compact(slices.Sorted(slices.Values(slices.Concat(needed, extra))))
+		}
+		return l.leases.ChangeKeeping(ctx, session, inos, same, guard)
+	})
+	if err != nil {
 		unlock()
 		return nil, nil, err
 	}
@@ -79,10 +87,10 @@ const (
 	smallBytes = 1 << 20 // size of the largest small file. Other sessions would pay too much for the pages of a larger one
 )
 
-// withWanted adds wanted small files to the inodes of a change. They must be of the same area, which the session may see.
-func (l *leadership) withWanted(session dfs.SessionID, inos []dfs.Ino, wanted []uint64) (all []dfs.Ino, err error) {
+// smallWanted returns the wanted small files that may go with the inodes of a change. They must be of the same area, which the session may see.
+func (l *leadership) smallWanted(inos []dfs.Ino, wanted []uint64) (all []dfs.Ino, err error) {
 	if len(wanted) == 0 {
-		return inos, nil
+		return nil, nil
 	}
 	err = l.s.node.LocalRead(func(v meta.View) error {
 		all = nil
@@ -102,16 +110,5 @@ func (l *leadership) withWanted(session dfs.SessionID, inos []dfs.Ino, wanted []
 		}
 		return nil
 	})
-	all = append(l.worthRecalling(session, all), inos...)
-	slices.Sort(all)
-	return slices.Compact(all), l.s.failure(err)
-}
-
-// worthRecalling filters inodes that a program has not asked for, and only may need. While space is short, their writer may
-// be unable to write back, and a recall would make it discard those bytes.
-func (l *leadership) worthRecalling(session dfs.SessionID, inos []dfs.Ino) []dfs.Ino {
-	if free := l.leases.WithoutOthers(session, inos); len(free) < len(inos) && l.history.SpaceIsShort() {
-		return free
-	}
-	return inos
+	return all, l.s.failure(err)
 }

@@ -416,10 +416,17 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 	})
 	if err == nil && req.Plus {
 		inos := l.leases.Available(inodes(&list))
-		if req.Cred.GetChecked() { // a kernel asks for attributes by itself, and does without them
-			inos = l.worthRecalling(dfs.SessionID(req.Session), inos)
+		var more []*metapb.Lease
+		read := func(ctx context.Context, some []dfs.Ino) (err error) {
+			inos = some
+			more, err = l.leases.Read(ctx, dfs.SessionID(req.Session), inos...)
+			return err
 		}
-		more, err := l.leases.Read(ctx, dfs.SessionID(req.Session), inos...)
+		if req.PlusOptional {
+			err = l.leases.Optionally(ctx, dfs.SessionID(req.Session), inos, false, l.history.SpaceIsShort, read)
+		} else {
+			err = read(ctx, inos)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -5755,7 +5755,8 @@ type ReadDirRequest struct {
 	// A prefetch, for which the leader recalls no lease. The reply has no attributes of inodes on
 	// which other sessions have exclusive leases, and nothing when the folder is one of these.
 	Hint          bool   `protobuf:"varint,6,opt,name=hint,proto3" json:"hint,omitempty"`
-	Session       uint64 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
+	PlusOptional  bool   `protobuf:"varint,7,opt,name=plus_optional,json=plusOptional,proto3" json:"plus_optional,omitempty"` // the client can do without some attributes, as a kernel can
+	Session       uint64 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                              // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5828,6 +5829,13 @@ func (x *ReadDirRequest) GetCred() *Cred {
 func (x *ReadDirRequest) GetHint() bool {
 	if x != nil {
 		return x.Hint
+	}
+	return false
+}
+
+func (x *ReadDirRequest) GetPlusOptional() bool {
+	if x != nil {
+		return x.PlusOptional
 	}
 	return false
 }
@@ -9656,14 +9664,15 @@ const file_meta_proto_rawDesc = "" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"`\n" +
 	"\bNearFile\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
-	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\xb9\x01\n" +
+	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\xde\x01\n" +
 	"\x0eReadDirRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
 	"\x04plus\x18\x04 \x01(\bR\x04plus\x12%\n" +
 	"\x04cred\x18\x05 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x12\n" +
-	"\x04hint\x18\x06 \x01(\bR\x04hint\x12\x18\n" +
+	"\x04hint\x18\x06 \x01(\bR\x04hint\x12#\n" +
+	"\rplus_optional\x18\a \x01(\bR\fplusOptional\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xd2\x01\n" +
 	"\fReadDirReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12/\n" +

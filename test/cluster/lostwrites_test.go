@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -182,6 +183,7 @@ func TestFullServersCostNoWriteThatNobodyNeeds(t *testing.T) {
 		a.ok("close", f.Flush(t.Context()))
 		f.Release()
 		a.want("rename", a.fs.Rename(t.Context(), root, dir, "tmp", dir, "doc", 0), dfs.ENOSPC)
+		b.fs.SetInvalidator(&attrCache{})
 		b.ok("list", errorOf(b.fs.ReadDir(t.Context(), dfs.Cred{Checked: true}, dir, 0, 10, true)))
 		for _, s := range c.chunks {
 			c.leave(s, 1<<30)
@@ -207,5 +209,33 @@ func TestCloseReportsTheWritesThatFullServersCost(t *testing.T) {
 		}
 		a.want("write", err, dfs.ENOSPC)
 		a.want("close", f.Flush(t.Context()), dfs.ENOSPC)
+	})
+}
+
+func TestStalledMountKeepsItsSessionWhileNobodyNeedsItsFile(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, wire := c.cuttable(t, "A")
+		maker, b, kernel := user{t, "maker", c.Client()}, user{t, "B", c.Client()}, dfs.Cred{Checked: true}
+		b.fs.SetInvalidator(&attrCache{})
+		dir := maker.mkdir(dfs.RootIno, "dir")
+		for i := range 40 {
+			maker.create(dir, fmt.Sprint(i))
+		}
+		maker.ok("sync", maker.fs.Sync(t.Context()))
+		f, err := a.fs.Open(t.Context(), kernel, maker.find(dir, "35"), oRDWR)
+		a.ok("open", err)
+		defer f.Release()
+		a.syncs(f, []byte("x"), 0)
+		session := a.fs.Stats().Session
+		wire.cut(true)
+		b.ok("list", errorOf(b.fs.ReadDir(t.Context(), kernel, dir, 0, 100, true)))
+		for i := range 30 {
+			b.ok("lookup", errorOf(b.fs.Lookup(t.Context(), kernel, dir, fmt.Sprint(i))))
+			b.ok("unlink", b.fs.Unlink(t.Context(), kernel, dir, fmt.Sprint(i)))
+		}
+		time.Sleep(8 * time.Second)
+		wire.mend()
+		time.Sleep(10 * time.Second)
+		is(a, "the session", a.fs.Stats().Session, session)
 	})
 }

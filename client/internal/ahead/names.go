@@ -109,7 +109,7 @@ func (p *Follower) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.I
 	}
 	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
-	cookie, more := p.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true}, cred)
+	cookie, more := p.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true, PlusOptional: true}, cred)
 	p.endList(parent, cookie, more)
 	return true
 }
