@@ -96,7 +96,7 @@ other masters could not form a majority.`,
 				_, err := c.RemoveMaster(ctx, &adminpb.RemoveMasterRequest{Name: args[0], Force: force})
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", args[0])
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: its certificates, if any, stay valid; before you reuse the name, run 'dfs auth revoke' for %[1]s, admin.pem@%[1]s and mount.pem@%[1]s\n", args[0])
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: its certificates, if any, stay valid; before you reuse the name, run 'dfs auth revoke' for %[1]s, admin.pem@%[1]s and mount.pem@%[1]s. Unmount dfs on that machine first\n", args[0])
 				}
 				return err
 			})

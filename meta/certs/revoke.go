@@ -105,6 +105,9 @@ func (l *Leader) toRevoke(ctx context.Context, req *authpb.RevokeRequest) ([]*au
 				return err
 			case req.Nodes && c.Role != uint32(auth.CSI):
 				return status.Errorf(codes.InvalidArgument, "%s has the role %s, and only one with the role csi has nodes", c.Name, auth.Role(c.Role))
+			case role != auth.Stranger && !req.Force && len(list) > 1:
+				other := list[slices.IndexFunc(list, func(x *authpb.Certificate) bool { return x != c })]
+				return status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, and certificate %016x has that name too: to revoke only that one, give its id (see 'dfs auth list -o wide')", role, c.Name, other.Id)
 			case role != auth.Stranger && !req.Force:
 				return status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, which can never come back with its data after this: remove it from the cluster first, or repeat with --force", role, c.Name)
 			}
