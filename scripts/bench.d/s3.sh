@@ -2,7 +2,7 @@
 # scripts/bench s3: the gateway beside MinIO and SeaweedFS. Each has one copy, and is told to sync before it answers.
 
 s3_dfs() {
-  "$repository/scripts/cluster" up --dir "$work/dfs" --masters 1 --chunk-servers 1
+  "$repository/scripts/cluster" up --dir "$work/dfs" --installed --masters 1 --chunk-servers 1
   "$repository/scripts/cluster" s3 --dir "$work/dfs"
   local tool=("$repository/bin/dfs" --masters "$(cat "$work/dfs/masters")")
   "${tool[@]}" s3 key import bench "$AWS_ACCESS_KEY_ID" --user 0 --path / <<<"$AWS_SECRET_ACCESS_KEY"
@@ -49,6 +49,7 @@ s3() {
   fi
   ip link set lo up
   work=$(mktemp -d "${dir:-/var/tmp}/dfs-bench-XXXXXX") peers=()
+  chmod 755 "$work" # for the daemons' user
   trap s3_end EXIT
   trap 'exit 130' INT TERM
   export AWS_ACCESS_KEY_ID=bench-user AWS_SECRET_ACCESS_KEY=bench-secret AWS_EC2_METADATA_DISABLED=true
