@@ -25,9 +25,11 @@ timed() {
   awk -v began="$began" -v now="$EPOCHREALTIME" 'BEGIN { printf "%.2f\n", now - began }'
 }
 
-# last_calls METHOD N prints how many milliseconds the controller has needed for its last N successful calls.
+# last_calls METHOD N prints how many milliseconds the controllers have needed for their last N successful calls.
 last_calls() {
-  ours logs deployment/dfs-controller --container controller | grep "$1.*code=OK" | tail -n "$2" | grep -o 'took=[0-9.]*[^ ]*' |
+  local pod
+  for pod in $(ours get pods --output name | grep /dfs-controller-); do ours logs "$pod" --container controller; done |
+    grep "$1.*code=OK" | sort | tail -n "$2" | grep -o 'took=[0-9.]*[^ ]*' |
     awk '{ sub(/took=/, ""); print $0 * (/ms$/ ? 1 : /µs$/ ? 0.001 : 1000) }'
 }
 
@@ -102,20 +104,23 @@ remove_claim() {
 }
 
 figure_clone() {
-  local before clone written copy call job plain
+  local name before clone copy call job plain
   { claim source ReadWriteOnce 1Ti && claim copy ReadWriteOnce 1Ti && bench_pod copier source,copy; } | apply
   running copier
   kubectl exec copier -- sh -ec "dfs-bench fill /source --files $files --mib $((gib * 1024)); sync -f /source"
   sleep 10 # the leader counts in the background
-  before=$(stored)
-  clone=$(claim clone ReadWriteOnce 1Ti '.dataSource = {kind: "PersistentVolumeClaim", name: "source"}' | timed make_claims clone)
-  sleep 10
-  written=$(($(stored) - before))
+  # Only the first clone may have to rewrite records.
+  for name in clone second-clone; do
+    before=$(stored)
+    clone=$(claim "$name" ReadWriteOnce 1Ti '.dataSource = {kind: "PersistentVolumeClaim", name: "source"}' | timed make_claims "$name")
+    sleep 10
+    echo "$name of $files files, $gib GiB: bound after $clone s, $(($(stored) - before)) more bytes stored"
+  done
   copy=$(timed kubectl exec copier -- sh -ec 'cp -a /source/. /copy; sync -f /copy')
-  echo "clone of $files files, $gib GiB: bound after $clone s, $written more bytes stored; cp -a: $copy s; $(ratio "$copy" "$clone") times as fast"
+  echo "cp -a: $copy s"
   job=$(timed remove_claim clone) call=$(last_calls DeleteVolume 1)
   plain=$(timed kubectl exec copier -- sh -ec 'rm -r /copy/*; sync -f /copy')
-  echo "its removal: the call $call ms, until the job is done $job s; rm -r: $plain s; $(ratio "$plain" "$job") times as fast"
+  echo "removal of a clone: the call $call ms, until the job is done $job s; rm -r: $plain s; $(ratio "$plain" "$job") times as fast"
   clear_away
   await 600 no_volumes && await 3600 no_removal
 }
