@@ -21,7 +21,11 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 			return err
 		}
 	}
-	fs.kernel.Grow(&in.pages, a, func() bool { return grow(a.Ino, a.Size) })
+	fs.files.mu.RLock()
+	written := in.storers > 0 || in.opens > in.readers
+	if fs.files.mu.RUnlock(); !written { // the kernel puts an append into the page at its old end, where it must stay hidden
+		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
+	}
 	return nil
 }
 

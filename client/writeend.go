@@ -28,7 +28,9 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 			return 0, kill, err
 		}
 	}
-	f.appended = end + int64(n)
+	if f.appended = end + int64(n); off != end {
+		in.fs.kernel.Disown(in.ino)
+	}
 	if whole := data.WholePages(data.Span{From: off, To: off + int64(n)}); off != end && !w.Direct && whole.From < whole.To && in.fs.kernel.Present() && in.mapped(false) {
 		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.
 		in.fs.kernel.DropPages(&in.pages, whole, kernel.CoverMax)

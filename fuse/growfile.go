@@ -30,11 +30,7 @@ func (r *request) growFile(ino dfs.Ino, size uint64) bool {
 		msg = binary.NativeEndian.AppendUint32(msg, 1)
 		msg = binary.NativeEndian.AppendUint32(msg, 0)
 		binary.NativeEndian.PutUint32(msg, growthLen) // so the kernel refuses it from an older supervisor
-		if !fs.writeNotifications(r, msg) {
-			return false
-		}
-		fs.DropPages(r, ino, int64(size-1), 1) // the store has left an empty page, which the kernel would read by itself
-		return r.Err() == nil
+		return fs.writeNotifications(r, msg) && r.Err() == nil
 	})
 }
 

@@ -19,9 +19,11 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	}
 	folder := fs.ino(header.NodeId)
 	e := entry{header.NodeId, name}
-	if err := r.recheck(folder, access.Exec); errors.Is(err, dfs.EACCES) {
+	switch err := r.recheck(folder, access.Exec); {
+	case err == nil || fs.views.Unasked(folder, r.seen()):
+	case errors.Is(err, dfs.EACCES):
 		return fs.spareName(r, e, gofuse.EACCES)
-	} else if err != nil {
+	default:
 		return fs.failLookup(r, e, r.status(err))
 	}
 	attr, lease, err := fs.client.LookupName(r, fs.lister(header, folder), folder, name)

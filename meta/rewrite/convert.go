@@ -244,7 +244,9 @@ func (c *conversion) again(ctx context.Context) error {
 		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			if c.now().Layout == 0 {
 				if found, err = c.misplaced(ctx, v); err == nil && c.relinked.Swap(false) {
-					c.safest = nil // no file is being converted
+					c.searching.Lock()
+					c.safest = nil
+					c.searching.Unlock()
 					found, err = c.misplaced(ctx, v)
 				}
 			}

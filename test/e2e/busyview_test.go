@@ -77,6 +77,13 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 			}
 		}
 	})
+	t.Run("shortened", func(t *testing.T) {
+		writer, reader := openOn(t, a, b, "short", "x")
+		must(t, errors.Join(os.WriteFile(reader.Name(), make([]byte, 14000), 0), writer.Truncate(7000)))
+		if end, err := reader.Seek(0, io.SeekEnd); end != 7000 {
+			t.Errorf("the end is at %d: %v", end, err)
+		}
+	})
 	t.Run("truncate", func(t *testing.T) {
 		writer, reader := openOn(t, a, b, "cut", "x")
 		var rounds, zeros atomic.Int64

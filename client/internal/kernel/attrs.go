@@ -117,15 +117,12 @@ func (k *Cache) KeepPages(ino dfs.Ino) bool {
 
 // Grow calls raise if the kernel's size of a file may be behind: once for a lease, because the kernel knows its own writes.
 // It does not after a write that has bypassed the pages, when the last one may still have zeros behind the old end.
-func (k *Cache) Grow(g *PageGuard, a *dfs.Attr, raise func() bool) {
+func (k *Cache) Grow(a *dfs.Attr, raise func() bool) {
 	l := k.leases
 	l.Mu.Lock()
 	n := l.Entry(a.Ino)
 	covered := n != nil && n.Stripes == nil && l.WasValid()
 	needless, current := covered && (n.Own || n.Sized || n.Bypassed), covered && n.Cached && a.Change >= n.Attr.Change
-	if !needless {
-		g.dropped = time.Now() // raise may drop the last page
-	}
 	l.Mu.Unlock()
 	if !needless && raise() && current {
 		l.Mu.Lock()

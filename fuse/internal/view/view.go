@@ -38,6 +38,7 @@ const (
 type view struct {
 	sizes
 	quiet   time.Duration // by clock: the end of the last disturbance, or the time of the clean reply
+	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
 	rights  Rights        // of the last reply
 	witness uint32        // a thread that has got a reply since quiet; its next request is later than both
 	busy    uint16        // disturbances under way
@@ -70,6 +71,9 @@ func (v *view) confirm(r Request) {
 
 // answer notes a reply to a request.
 func (v *view) answer(r Request) {
+	if v.trust != Sure {
+		v.asked = clock(time.Now())
+	}
 	switch {
 	case v.trust == Sure:
 		v.witness = r.Thread
@@ -162,6 +166,12 @@ func (t *Table) Of(ino dfs.Ino, r Request) (rights Rights, trust Trust) {
 		s.of[ino] = v
 	}
 	return v.rights, v.trust
+}
+
+// Unasked reports whether the kernel has not lately asked for rights that are in doubt. It has then checked none, as for an overlay.
+func (t *Table) Unasked(ino dfs.Ino, r Request) (is bool) {
+	t.edit(ino, func(v *view) { is = v.asked == 0 || clock(r.Began)-v.asked > takers.Late })
+	return is
 }
 
 // Hold notes that the kernel is about to cache an ACL or a listing.
