@@ -125,6 +125,12 @@ func (r *request) recheckSetAttr(ino dfs.Ino, valid uint32) error {
 		return r.recheck(ino, access.Write)
 	case valid&(gofuse.FATTR_MODE|gofuse.FATTR_UID|gofuse.FATTR_GID) != 0, valid&(gofuse.FATTR_ATIME|gofuse.FATTR_MTIME) != 0 && valid&now != now:
 		return r.recheckOwner(ino)
+	case valid&now == now && errors.Is(r.recheckOwner(ino), dfs.EPERM): // any writer may set the times to the present
+		attr, err := r.fs.client.GetAttr(r, ino)
+		if err != nil {
+			return err
+		}
+		return r.callerMay(&attr, access.Write)
 	}
 	return nil
 }

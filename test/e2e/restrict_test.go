@@ -180,4 +180,6 @@ func TestFormerOwnerLosesItsRightsOnAllMounts(t *testing.T) {
 		t.Errorf("fchmod: %v, want EPERM: %s", err, out)
 	}
 	must(t, f.Chmod(0o644))
+	must(t, errors.Join(f.Chown(stranger, stranger), os.Chown(here, 0, 0)))
+	must(t, strangerMay(false, func() error { return unix.UtimesNanoAt(int(f.Fd()), "", nil, unix.AT_EMPTY_PATH) }))
 }
