@@ -56,6 +56,6 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (aga
 		fs.unveil(a)
 	}
 	fillAttr(&out.Attr, a)
-	out.SetAttrTimeout(fs.keepFor(a, view.Request{Certain: !again}))
+	out.SetAttrTimeout(fs.keepFor(a, view.Request{Certain: !again && !fs.views.Knows(a.Ino)}))
 	return again
 }

@@ -300,6 +300,7 @@ func (fs *fileSystem) forgetPages(ctx context.Context, files []*client.File) {
 			continue
 		}
 		seen[ino] = true
+		fs.views.Inherit(ino)
 		fs.invalidateAttr(ino)
 		all.Go(func() { fs.DropPages(fs.base, ino, 0, -1) }) // ends when the kernel has dropped them, or with the mount
 	}

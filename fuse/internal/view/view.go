@@ -125,14 +125,14 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 		v = view{quiet: clock(time.Now()), trust: Inherited, held: true}
 	case r.Certain:
 		v.trust, v.clean = Sure, false
-	case v.rights != RightsOf(a):
+	case v.rights != RightsOf(a) && v.rights != Rights{}:
 		v.trust, v.clean = Changed, false
 	}
 	v.tellSize(a.Size, r.Certain)
 	if v.rights = RightsOf(a); !r.Began.IsZero() {
 		v.answer(r)
 	}
-	if v.trust == Sure {
+	if v.trust == Sure || v.written { // beside a writer the doubt may never end, and each write invalidates the reply anyway
 		// Even a reply that is not kept must be discarded once it is old: it would displace the reply to a later call.
 		keep, v.held = valid(a), true
 	}
@@ -148,6 +148,14 @@ func (t *Table) Mounted(root dfs.Ino) {
 	t.Tell(&dfs.Attr{Ino: root}, Request{Certain: true}, func(*dfs.Attr) time.Duration { return 0 })
 	t.edit(root, func(v *view) { v.trust, v.held = Changed, false })
 }
+
+// Inherit notes an inode that the kernel is sure to have from an earlier process.
+func (t *Table) Inherit(ino dfs.Ino) {
+	t.Tell(&dfs.Attr{Ino: ino}, Request{}, func(*dfs.Attr) time.Duration { return 0 })
+}
+
+// Knows reports whether an inode has a view.
+func (t *Table) Knows(ino dfs.Ino) bool { return t.edit(ino, func(*view) {}) }
 
 // Of returns the rights of the last reply, and whether the kernel had them when it made a request.
 func (t *Table) Of(ino dfs.Ino, r Request) (rights Rights, trust Trust) {

@@ -44,7 +44,10 @@ func TestNewRightsAreInDoubtUntilAThreadHasTakenAnUndisturbedReply(t *testing.T)
 	tell("the thread is back", true, 1, 2)
 	a.UID = 1
 	table.Write(ino, 1, func() uint64 { return 0 })
-	tell("beside a write", false, 1, 1, 1)
+	tell("beside a write", true, 1, 1, 1)
+	if _, trust := table.Of(ino, by(table, 1)); trust != Changed {
+		t.Error("the doubt has ended, though the write may go on")
+	}
 }
 
 func TestDisturbedReadMayNotShortenAFile(t *testing.T) {
