@@ -34,6 +34,7 @@ type Readers struct {
 	Dozes    bool          // idle readers give up their threads; buffers is shared with other mounts
 	Muted    atomic.Bool   // the kernel gets no reply any more
 	all      sync.WaitGroup
+	waits    atomic.Uint64 // counts calls of Waits
 
 	mu       sync.Mutex
 	reading  int    // readers that wait for a request
@@ -112,6 +113,7 @@ func (s *Readers) Serve() {
 
 // Waits tells that a handler is about to wait.
 func (s *Readers) Waits() {
+	s.waits.Add(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.run = 0
@@ -196,10 +198,13 @@ func (s *Readers) answered() (again, alone bool) {
 }
 
 // read is one reader.
+//
+// A handler that has waited for the network goes on in the thread that polled it. If that thread then slept in read(2), Go would
+// not poll again for 10 ms, and a recall would wait that long. Yielding first wakes another thread.
 func (s *Readers) read(x *exchange) {
-	yielded := time.Now()
+	yielded, waited := time.Now(), false
 	for again, alone := true, false; again; again, alone = s.answered() {
-		if alone && time.Since(yielded) > yieldEvery {
+		if waited || alone && time.Since(yielded) > yieldEvery {
 			runtime.Gosched()
 			yielded = time.Now()
 		}
@@ -214,7 +219,9 @@ func (s *Readers) read(x *exchange) {
 			return
 		}
 		s.took(x.header(), max(len(x.request), x.replyBytes()))
+		before := s.waits.Load()
 		s.answer(x)
+		waited = s.waits.Load() != before
 	}
 }
 
