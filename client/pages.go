@@ -31,7 +31,7 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 		switch {
 		case n == nil || n.Stripes != nil || !l.Valid():
 		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
-		case n.Recalled() && n.Parts == nil || in.pages.Writes > 0:
+		case n.Recalled() && n.Parts == nil || in.pages.HoldsBack(u):
 			bounded, cancel := context.WithDeadline(ctx, end)
 			_ = l.WaitLocked(bounded)
 			cancel()
@@ -59,7 +59,7 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 			return false, err
 		} else if n != nil {
 			l.Mu.Lock()
-			if covered = in.pages.Writes == 0; covered {
+			if covered = !in.pages.HoldsBack(u); covered {
 				u.Cover(n, l.Round, state)
 			}
 			l.Mu.Unlock()
@@ -116,7 +116,7 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 		}
 		n, err := f.Read(ctx, p, off)
 		if err != nil || !covered || try >= readTries || in.fs.kernel.ReplyToRead(&in.pages, u) {
-			if r, is := ctx.(kernelRead); is && err == nil && n < len(p) && !r.TakesEnd(in.ino, off+int64(n)) {
+			if r, is := ctx.(kernelRead); is && err == nil && n < len(p) && !r.TakesEnd(in.ino, off+int64(n), f.KnownSize(), off+int64(len(p))) {
 				u.Refused = true
 				return 0, dfs.Errno(syscall.EINTR)
 			}
@@ -132,7 +132,7 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 // kernelRead is the context of a read by package fuse.
 type kernelRead interface {
 	// TakesEnd reports false if the kernel might show zeros behind the end of a file that another client has truncated.
-	TakesEnd(ino dfs.Ino, end int64) bool
+	TakesEnd(ino dfs.Ino, end, size, askedTo int64) bool
 }
 
 // readTries is how often a read begins again because its lease was recalled. From the second try

@@ -16,14 +16,18 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 		return nil
 	}
 	defer in.release()
-	for in.hasOldPages() {
-		if err := wait.Pause(ctx, coverPause); err != nil {
-			return err
+	if in.hasOldPages() {
+		bounded, cancel := fs.life.Bound(ctx)
+		defer cancel()
+		for in.hasOldPages() {
+			if err := wait.Pause(bounded, coverPause); err != nil {
+				return err
+			}
 		}
 	}
 	fs.files.mu.RLock()
-	written := in.storers > 0 || in.opens > in.readers
-	if fs.files.mu.RUnlock(); !written { // the kernel puts an append into the page at its old end, where it must stay hidden
+	appended := in.pagers > 0 || in.pagesAppended.Load()
+	if fs.files.mu.RUnlock(); !appended { // the kernel puts an append into the page at its old end, where it must stay hidden
 		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
 	}
 	return nil

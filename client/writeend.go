@@ -15,7 +15,9 @@ import (
 func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
 	end, r := f.KnownSize(), receipt.Of(ctx)
-	r.Append(in.ino, end)
+	if r.Append(in.ino, end); !w.Direct && f.flags&flagAppend == 0 {
+		in.pagesAppended.Store(true)
+	}
 	defer r.Become(receipt.Done)
 	n, kill, err = f.write(ctx, held, p, end, w.KillSuid)
 	if n == 0 {
@@ -28,7 +30,7 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 			return 0, kill, err
 		}
 	}
-	if f.appended = end + int64(n); off != end {
+	if f.appended = end + int64(n); off != end && !w.Direct {
 		in.fs.kernel.Disown(in.ino)
 	}
 	if whole := data.WholePages(data.Span{From: off, To: off + int64(n)}); off != end && !w.Direct && whole.From < whole.To && in.fs.kernel.Present() && in.mapped(false) {

@@ -36,6 +36,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	if node == gofuse.FUSE_ROOT_ID {
 		attr, err = fs.rootAttr(r)
 	} else {
+		r.awaitForgotten(fs.ino(node))
 		attr, err = fs.client.GetAttr(r, fs.ino(node))
 	}
 	if removed, is := fs.removedFolder(node, err); is {

@@ -37,6 +37,8 @@ type kernelCache struct {
 	names atomic.Bool   // the kernel can expire a name; else it caches none
 	drops chan struct{} // has one value for each invalidation of pages under way
 
+	inherited sync.Map // by inode: a channel that is closed when the pages from before a takeover are gone
+
 	server *gofuse.Server
 	mu     sync.Mutex
 	device *os.File // copy of the connection's descriptor; nil: none

@@ -16,6 +16,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 		return gofuse.ENOSYS
 	}
 	fs.dropResent(&input.InHeader)
+	input.Flags = bypassing(input.Flags)
 	if ino := fs.ino(input.NodeId); input.Flags&openToRun != 0 && ino.IsHidden() {
 		if err := fs.mayRun(r, &input.InHeader, ino); err != nil {
 			return r.status(err)
@@ -59,6 +60,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	defer r.end(&status)
 	r.facts.Name = name
 	fs.dropResent(&input.InHeader)
+	input.Flags = bypassing(input.Flags)
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	var f *client.File
 	attr, err := r.makeOnce(unix.S_IFREG, func() (attr dfs.Attr, err error) {
@@ -81,6 +83,15 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	}
 	fs.fillOpen(r, &out.OpenOut, f, input.Flags, &input.InHeader)
 	return gofuse.OK
+}
+
+// bypassing adds O_DIRECT to the flags of an open that only appends. Else the kernel would copy each record into its pages at the
+// end that it knows, where another mount may have put a record by now, and readers on this machine would get the wrong one.
+func bypassing(flags uint32) uint32 {
+	if flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_WRONLY|unix.O_APPEND {
+		return flags | unix.O_DIRECT
+	}
+	return flags
 }
 
 // fillOpen registers the handle, and says how the kernel may use it. The kernel drops the file's

@@ -1,11 +1,17 @@
 package fuse
 
 import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/view"
 	"dfs/internal/procfs"
 )
 
@@ -31,10 +37,25 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, input *gofuse.ReadIn, buf []b
 }
 
 // TakesEnd tells the client whether it may answer a read of pages with the end of the file.
-func (r *request) TakesEnd(ino dfs.Ino, end int64) bool {
-	takes, shrinks := r.fs.views.TakesEnd(ino, r.seen(), uint64(end))
+func (r *request) TakesEnd(ino dfs.Ino, end, size, askedTo int64) bool {
+	lastPage := (askedTo - 1) &^ int64(os.Getpagesize()-1)
+	takes, shrinks := r.fs.views.TakesEnd(ino, r.seen(), view.ShortRead{End: uint64(end), Size: uint64(size), LastPage: uint64(lastPage)})
 	if shrinks && r.pid != 0 && procfs.IsOurs() {
 		r.fs.takers.Add(r.pid, r.unique, ino) // the thread may set the size only when it runs again
 	}
-	return takes
+	return takes || inFault(r.pid)
+}
+
+// inFault reports whether a thread waits for a mapped page. That has zeros behind the end anyway, and a refusal would be SIGBUS.
+func inFault(thread uint32) bool {
+	call, err := procfs.Read(thread, "syscall")
+	number, _, _ := strings.Cut(string(call), " ")
+	n, unknown := strconv.Atoi(number) // "running" is no number
+	return err == nil && unknown == nil && !slices.Contains(readCalls, n)
+}
+
+// readCalls are the system calls that copy from a file's pages up to its size.
+var readCalls = []int{
+	unix.SYS_READ, unix.SYS_PREAD64, unix.SYS_READV, unix.SYS_PREADV, unix.SYS_PREADV2,
+	unix.SYS_SENDFILE, unix.SYS_SPLICE, unix.SYS_COPY_FILE_RANGE, unix.SYS_IO_SUBMIT, unix.SYS_IO_URING_ENTER,
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/view"
 	"dfs/internal/access"
 	"dfs/internal/procfs"
@@ -95,8 +96,13 @@ func wantedBy(flags uint32) uint32 {
 // recheckFolder refuses the attributes of a folder to a thread that needs them to open or enter it, and may do neither.
 // The kernel sends no other request for that.
 func (r *request) recheckFolder(attr *dfs.Attr) error {
-	if r.fs.trust(attr.Ino) != view.Changed || r.callerMay(attr, access.Exec) == nil || r.callerMay(attr, access.Read) == nil {
+	if r.fs.trust(attr.Ino) != view.Changed {
 		return nil
+	}
+	for _, want := range []uint32{access.Exec, access.Read} {
+		if err := r.callerMay(attr, want); !errors.Is(err, dfs.EACCES) {
+			return err
+		}
 	}
 	if call, _ := procfs.Call(r.pid); slices.Contains([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_CHDIR, unix.SYS_FCHDIR}, call) {
 		r.fs.views.Disturb(attr.Ino, func() {}) // the kernel does not get this reply
@@ -149,7 +155,7 @@ func (r *request) recheckOwner(ino dfs.Ino) error {
 	users := r.fs.callers.Candidates(r.pid, r.uid, &attr, 1<<unix.CAP_FOWNER|1<<unix.CAP_CHOWN)
 	switch {
 	case r.uid == attr.UID || slices.ContainsFunc(users, func(u dfs.Cred) bool { return u.UID == 0 || u.UID == attr.UID }):
-	case len(users) > 0:
+	case len(users) > 0 || r.uid != caller.NoID && trust == view.Changed:
 		return dfs.EPERM
 	case trust != view.Inherited && told.UID != attr.UID: // the kernel repeats a call by path, with new attributes
 		return dfs.ESTALE

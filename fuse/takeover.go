@@ -302,7 +302,13 @@ func (fs *fileSystem) forgetPages(ctx context.Context, files []*client.File) {
 		seen[ino] = true
 		fs.views.Inherit(ino)
 		fs.invalidateAttr(ino)
-		all.Go(func() { fs.DropPages(fs.base, ino, 0, -1) }) // ends when the kernel has dropped them, or with the mount
+		dropped := make(chan struct{})
+		fs.kernel.inherited.Store(ino, dropped)
+		all.Go(func() { // ends when the kernel has dropped them, or with the mount
+			fs.DropPages(fs.base, ino, 0, -1)
+			fs.kernel.inherited.Delete(ino)
+			close(dropped)
+		})
 	}
 	go func() { // ends with them
 		all.Wait()
@@ -316,6 +322,18 @@ func (fs *fileSystem) forgetPages(ctx context.Context, files []*client.File) {
 }
 
 const forgetPagesWait = 50 * time.Millisecond
+
+// awaitForgotten holds back the attributes of a file until forgetPages is done with it. A read that followed them would get old
+// pages, or lose the news that the file has shrunk.
+func (r *request) awaitForgotten(ino dfs.Ino) {
+	if dropped, is := r.fs.kernel.inherited.Load(ino); is {
+		select {
+		case <-dropped.(chan struct{}):
+		case <-time.After(forgetWait):
+		case <-r.Done():
+		}
+	}
+}
 
 // resend has the kernel send all requests again that have no reply.
 func (fs *fileSystem) resend() error {

@@ -77,6 +77,32 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 			}
 		}
 	})
+	t.Run("common log", func(t *testing.T) {
+		_, reader := openOn(t, a, b, "both", "")
+		var written atomic.Int64
+		for i, m := range []*mount{a, b} {
+			log, err := os.OpenFile(m.dir+"/both", os.O_WRONLY|os.O_APPEND, 0)
+			must(t, err)
+			t.Cleanup(func() { must(t, log.Close()) })
+			spin(t, 1, func(int) error {
+				time.Sleep(3 * time.Millisecond)
+				n, err := fmt.Fprintf(log, "%d %297d\n", i, written.Load())
+				written.Add(int64(n))
+				return err
+			})
+		}
+		var got []byte
+		for part := make([]byte, 1<<20); len(got) < 60_000 && !t.Failed(); time.Sleep(time.Millisecond) {
+			want := written.Load()
+			n, err := reader.Read(part)
+			if got = append(got, part[:n]...); int64(len(got)) < want {
+				t.Fatalf("the log ends at %d after %d bytes: %v", len(got), want, err)
+			}
+		}
+		if all, err := os.ReadFile(a.dir + "/both"); !bytes.HasPrefix(all, got) {
+			t.Errorf("the reader has got other records than the log has: %v", err)
+		}
+	})
 	t.Run("shortened", func(t *testing.T) {
 		writer, reader := openOn(t, a, b, "short", "x")
 		must(t, errors.Join(os.WriteFile(reader.Name(), make([]byte, 14000), 0), writer.Truncate(7000)))

@@ -2,8 +2,8 @@
 //
 // The kernel discards a reply with attributes if an invalidation or a write has overlapped it, and then goes on with the
 // attributes that it had, however old. It does not tell the mount. So new permissions are in doubt until a thread has sent a
-// request and taken its reply with no such disturbance in between. Meanwhile the kernel may cache no reply, which also
-// spares it further invalidations, and the mount repeats its checks.
+// request and taken its reply with no such disturbance in between. Meanwhile the mount repeats the kernel's checks. Unless a program
+// here writes the file, the kernel may cache no reply either, which spares it further invalidations.
 //
 // The package sends nothing itself.
 package view

@@ -8,7 +8,7 @@ import (
 
 // sizes bounds the size that the kernel has for a file.
 type sizes struct {
-	told uint64 // in the last reply
+	told uint64 // in the last reply, or by a later write
 	most uint64 // it has no larger one
 }
 
@@ -37,18 +37,32 @@ func (t *Table) Grow(ino dfs.Ino, r Request, size uint64, raise func() bool) (ra
 // queued is how long a read is taken to have waited in the kernel. It is shorter than transit, because a refusal can reach the program.
 const queued = 10 * time.Millisecond
 
+// ShortRead is a read of pages that gets fewer bytes than it has asked for.
+type ShortRead struct {
+	End      uint64 // of the reply, which the kernel takes for that of the file
+	Size     uint64 // of the file; less than End if the read begins behind it
+	LastPage uint64 // offset of the last page that was asked for
+}
+
 // TakesEnd reports whether the kernel will believe a short read that a file ends here. After a disturbance it keeps a larger
 // size, and shows zeros up to it. The mount must then refuse the read, which the kernel repeats. shrinks says that the end may be news.
-func (t *Table) TakesEnd(ino dfs.Ino, r Request, end uint64) (takes, shrinks bool) {
+func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks bool) {
 	takes = true
 	t.edit(ino, func(v *view) {
-		since := clock(r.Began) - v.quiet
+		if read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
+			v.most = max(v.most, read.LastPage+1)
+		}
+		since, refused := clock(r.Began)-v.quiet, &v.refused[0]
+		if read.End > read.Size {
+			refused = &v.refused[1]
+		}
 		switch {
-		case v.most <= end:
-		case v.busy == 0 && since > 0 && (since > queued || v.refused || r.Thread == v.witness):
-			v.most, v.told, shrinks = end, min(v.told, end), true
+		case v.most <= read.End:
+		case v.busy == 0 && since > 0 && (since > queued || *refused || r.Thread == v.witness):
+			v.most, v.told, shrinks = read.End, min(v.told, read.End), true
+			v.quiet, v.witness, v.clean = clock(time.Now()), 0, false // the new size disturbs the other requests of a read-ahead
 		default:
-			takes, v.refused = false, true
+			takes, *refused = false, true
 		}
 	})
 	return takes, shrinks

@@ -43,11 +43,11 @@ type view struct {
 	witness uint32        // a thread that has got a reply since quiet; its next request is later than both
 	busy    uint16        // disturbances under way
 	trust   Trust
-	clean   bool // a reply has gone out whose request is later than all disturbances
-	short   bool // the kernel may have a smaller size
-	refused bool // a read, since the last disturbance
-	written bool // a write has disturbed it, whose system call may go on for a while after quiet
-	held    bool // the kernel may have cached something since the last invalidation
+	clean   bool    // a reply has gone out whose request is later than all disturbances
+	short   bool    // the kernel may have a smaller size
+	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
+	written bool    // a write has disturbed it, whose system call may go on for a while after quiet
+	held    bool    // the kernel may have cached something since the last invalidation
 }
 
 // transit is the longest time that a request or a reply is taken to be on its way.
@@ -216,7 +216,7 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 	end := do()
 	t.edit(ino, func(v *view) {
 		v.end(known)
-		v.written, v.witness, v.most = true, thread, max(v.most, end)
+		v.written, v.witness, v.sizes = true, thread, sizes{max(v.told, end), max(v.most, end)}
 	})
 }
 
@@ -224,7 +224,7 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 func (v *view) end(counted bool) {
 	now := clock(time.Now())
 	v.written = v.written && now-v.quiet < transit
-	if v.quiet, v.witness, v.clean, v.refused = now, 0, false, false; counted && v.busy > 0 {
+	if v.quiet, v.witness, v.clean, v.refused = now, 0, false, [2]bool{}; counted && v.busy > 0 {
 		v.busy--
 	}
 }

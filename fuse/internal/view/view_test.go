@@ -58,8 +58,23 @@ func TestDisturbedReadMayNotShortenAFile(t *testing.T) {
 		end            uint64
 		takes, shrinks bool
 	}{{100, true, false}, {10, false, false}, {10, true, true}, {10, true, false}} {
-		if takes, shrinks := table.TakesEnd(ino, by(table, 1), read.end); takes != read.takes || shrinks != read.shrinks {
+		if takes, shrinks := table.TakesEnd(ino, by(table, 1), ShortRead{End: read.end, Size: read.end}); takes != read.takes || shrinks != read.shrinks {
 			t.Errorf("read %d: takes %v, shrinks %v", i, takes, shrinks)
+		}
+	}
+}
+
+func TestReadBehindTheEndDisturbsTheReadOfTheEnd(t *testing.T) {
+	table := &Table{}
+	table.Inherit(ino) // with a size that nobody knows
+	late := by(table, 1)
+	late.Began = late.Began.Add(2 * queued)
+	if takes, shrinks := table.TakesEnd(ino, late, ShortRead{End: 8192, Size: 5000, LastPage: 8192}); !takes || !shrinks {
+		t.Errorf("the read behind the end: takes %v, shrinks %v", takes, shrinks)
+	}
+	for _, repeated := range []bool{false, true} {
+		if takes, _ := table.TakesEnd(ino, by(table, 1), ShortRead{End: 5000, Size: 5000, LastPage: 4096}); takes != repeated {
+			t.Errorf("the read of the end, repeated %v: takes %v", repeated, takes)
 		}
 	}
 }
