@@ -55,6 +55,10 @@ type Dialer func(ctx context.Context, addr string) (net.Conn, error)
 // Hello and Join are always among them.
 func ServerOptions(cluster func() dfs.ClusterID, anonymous ...string) []grpc.ServerOption {
 	check := newClusterCheck(cluster, anonymous)
+	return append(transportOptions(), grpc.ChainUnaryInterceptor(check.unary, ownReply), grpc.ChainStreamInterceptor(check.stream))
+}
+
+func transportOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.MaxRecvMsgSize(MessageBytesMax),
@@ -67,8 +71,6 @@ func ServerOptions(cluster func() dfs.ClusterID, anonymous ...string) []grpc.Ser
 		grpc.ConnectionTimeout(patientTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(check.unary, ownReply),
-		grpc.ChainStreamInterceptor(check.stream),
 	}
 }
 

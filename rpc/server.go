@@ -68,9 +68,8 @@ func NewServer(cluster func() dfs.ClusterID, anonymous ...string) *Server {
 	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), joining: newJoining(), peers: map[net.Conn]visitor{}, met: map[auth.Identity]string{}, turns: make(turns, handshakesMax)}
 	s.memory = &memory{most: hostBytesMax, hosts: map[string]int{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	options := append([]grpc.ServerOption{grpc.ChainUnaryInterceptor(countUnary), grpc.ChainStreamInterceptor(countStream)}, ServerOptions(cluster, anonymous...)...)
-	options = append(options, grpc.WaitForHandlers(true), grpc.Creds(splitter{s}), grpc.InTapHandle(s.tap), grpc.MaxHeaderListSize(headersMax),
-		grpc.ChainUnaryInterceptor(s.admitUnary), grpc.ChainStreamInterceptor(s.admitStream))
+	options := append(transportOptions(), grpc.WaitForHandlers(true), grpc.Creds(splitter{s}), grpc.InTapHandle(s.tap), grpc.MaxHeaderListSize(headersMax),
+		grpc.ChainUnaryInterceptor(countUnary, s.admitUnary), grpc.ChainStreamInterceptor(countStream, s.admitStream))
 	s.Server = grpc.NewServer(options...)
 	return s
 }
@@ -154,8 +153,8 @@ func (s *Server) tap(ctx context.Context, call *tap.Info) (context.Context, erro
 
 // admit refuses a call that its caller may not make.
 func (s *Server) admit(ctx context.Context, method string, req any) error {
-	if s.guard == nil {
-		return nil
+	if err := s.check.check(ctx, method); err != nil || s.guard == nil {
+		return err
 	}
 	info, remote := infoOf(ctx)
 	if !remote || info.Role == auth.Stranger && s.guard.Open() && (!auth.Lasting(method) || len(s.ring.All()) == 0) {
@@ -167,13 +166,14 @@ func (s *Server) admit(ctx context.Context, method string, req any) error {
 	return s.guard.Admit(info.Identity, method, req)
 }
 
+// admitUnary and admitStream stand before each handler, whether the call came by gRPC or on a line.
 func (s *Server) admitUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (reply any, err error) {
 	ctx = withArea(ctx)
 	defer func() { s.refusals.note(ctx, err) }()
 	if err := s.admit(ctx, info.FullMethod, req); err != nil {
 		return nil, err
 	}
-	return handler(ctx, req)
+	return ownReply(ctx, req, info, handler)
 }
 
 func (s *Server) admitStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
@@ -466,42 +466,28 @@ func (s *Server) call(l *line, o *opening) (more bool) {
 		_ = l.end(status.Errorf(codes.Unimplemented, "no method %.100q", o.method))
 		return false
 	case m.unary != nil:
-		return s.unary(ctx, l, o.method, m)
+		return s.unary(ctx, l, m)
 	}
-	err := s.check.check(ctx, o.method)
-	if err == nil {
-		err = s.admit(ctx, o.method, nil)
-	}
-	if err == nil {
-		var stream grpc.ServerStream = &serverStream{ctx: ctx, cancel: cancel, line: l}
-		if !m.stream.ClientStreams {
-			stream = requestStream{stream, s, o.method}
-		}
-		err = m.stream.Handler(m.service, stream)
-	}
-	s.refusals.note(ctx, err)
+	info := grpc.StreamServerInfo{FullMethod: o.method, IsClientStream: m.stream.ClientStreams}
+	err := s.admitStream(m.service, &serverStream{ctx: ctx, cancel: cancel, line: l}, &info, m.stream.Handler)
 	_ = l.end(err) // a client that does not get it finds out by itself
 	return false
 }
 
-func (s *Server) unary(ctx context.Context, l *line, name string, m method) (more bool) {
+func (s *Server) unary(ctx context.Context, l *line, m method) (more bool) {
 	kind, n, err := l.next()
 	if err != nil || kind != frameMessage {
 		return false
 	}
-	ctx, broken := withArea(ctx), false
+	broken := false
 	decode := func(req any) error {
 		if err := l.decode(n, req); err != nil {
 			broken = true
 			return status.Errorf(codes.Internal, "request: %v", err)
 		}
-		if err := s.check.check(ctx, name); err != nil {
-			return err
-		}
-		return s.admit(ctx, name, req)
+		return nil
 	}
-	reply, err := m.unary.Handler(m.service, ctx, decode, ownReply)
-	s.refusals.note(ctx, err)
+	reply, err := m.unary.Handler(m.service, ctx, decode, s.admitUnary)
 	if err == nil {
 		err = l.message(nil, reply)
 		if _, refused := status.FromError(err); err == nil || !refused {
