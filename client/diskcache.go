@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"golang.org/x/sync/errgroup"
 
@@ -68,20 +67,18 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 	if err := in.fs.FlushInode(ctx, in.ino); err != nil {
 		return 0, err
 	}
-	for try := 0; ; try++ {
-		parts, next, err := in.nextParts(ctx, off)
+	err = fetch.Follow(ctx, func(doubts bool) (err error) {
+		var parts []fetch.Part
+		parts, next, err = in.nextParts(ctx, off)
 		group, both := errgroup.WithContext(ctx)
 		group.SetLimit(warmAtOnce)
 		for _, pt := range parts {
-			pt.Doubts = try == 0
+			pt.Doubts = doubts
 			group.Go(func() error { return c.fetcher.Warm(both, pt, w) })
 		}
-		if err = cmp.Or(err, group.Wait()); try == staleTries || !errors.Is(err, fetch.ErrGone) && !errors.Is(err, fetch.ErrLacking) {
-			return next, err
-		}
-		in.fs.leases.DropExtents(in.ino) // the leader may have moved the bytes
-		in.invalidate()
-	}
+		return cmp.Or(err, group.Wait())
+	}, in.forgetExtents)
+	return next, err
 }
 
 // nextParts lists committed extents from off on, for one call of Warm.

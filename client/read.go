@@ -16,7 +16,6 @@ import (
 const (
 	readRestarts = 3         // a read goes in parts when the file has changed so often while the client requested its extents
 	readExtents  = 64 << 10  // a read goes in parts when it has requested so many
-	staleTries   = 3         // reads that request extents again, because their chunks are gone
 	streamBytes  = 128 << 10 // from this size on, only the kernel keeps the bytes of a read
 	serverPause  = 100 * time.Millisecond
 )
@@ -68,30 +67,28 @@ const (
 
 // read reads by the cached extents, and requests them again if their chunks are gone.
 func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done int, err error) {
-	for try := 0; ; {
-		n, more, err := in.readOnce(ctx, p[done:], off+int64(done), v, try == 0)
-		if done += n; err == nil && more {
-			try = 0
-			continue
-		}
-		if err == nil {
-			return done, nil
-		}
-		if !errors.Is(err, fetch.ErrGone) && (try > 0 || !errors.Is(err, fetch.ErrLacking)) {
-			return 0, err
-		}
-		// The extents may be old: the file has other ones, and the servers have freed these chunks.
-		if try >= staleTries {
-			in.fs.cfg.Logger.Error("no chunk server has bytes of a file: see 'dfs status'", "inode", uint64(in.ino), "offset", off, "err", err)
-			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, dfs.EIO, err) // the first errno counts, and a server's is ENOENT
-		}
-		in.fs.leases.DropExtents(in.ino)
-		in.fs.old.Drop(in.ino)
-		in.invalidate()
-		if try++; try > 1 {
-			in.fs.life.Sleep(serverPause)
-		}
+	for more := true; more && err == nil; {
+		err = fetch.Follow(ctx, func(doubts bool) (err error) {
+			var n int
+			n, more, err = in.readOnce(ctx, p[done:], off+int64(done), v, doubts)
+			done += n
+			return err
+		}, in.forgetExtents)
 	}
+	if errors.Is(err, fetch.ErrGone) {
+		in.fs.cfg.Logger.Error("no chunk server has bytes of a file: see 'dfs status'", "inode", uint64(in.ino), "offset", off, "err", err)
+		err = fmt.Errorf("inode %d at %d: %w", in.ino, off, err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return done, nil
+}
+
+func (in *inode) forgetExtents() {
+	in.fs.leases.DropExtents(in.ino)
+	in.fs.old.Drop(in.ino)
+	in.invalidate()
 }
 
 // errUncertain says that uncommitted bytes may come too late: another client may have changed the

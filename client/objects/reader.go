@@ -3,25 +3,17 @@ package objects
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"dfs"
 	"dfs/client/fetch"
-	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
-// Bounds of a Reader.
-const (
-	readAhead  = 4 // blocks
-	staleTries = 3 // of a block whose bytes have moved
-	stalePause = 100 * time.Millisecond
-)
+const readAhead = 4 // blocks
 
 // Reader reads one version of an object. Committed bytes never change, so its extents stay right while a mount writes. It fails
 // with ESTALE if it needs more extents then. It is for one goroutine.
@@ -87,30 +79,25 @@ func (r *Reader) hold() (err error) {
 }
 
 // next returns the first block that has bytes left.
-func (r *Reader) next() (*block, error) {
-	for try := 0; ; {
-		if err := r.request(try == 0); err != nil {
-			return nil, err
+func (r *Reader) next() (b *block, err error) {
+	err = fetch.Follow(r.ctx, func(doubts bool) error {
+		for ; ; r.drop(1) {
+			if err := r.request(doubts); err != nil || len(r.blocks) == 0 {
+				return cmp.Or(err, io.EOF)
+			}
+			b = r.blocks[0]
+			if b.wait(); b.err != nil {
+				return fmt.Errorf("inode %d at %d: %w", r.object.Attr.Ino, b.off, b.err)
+			}
+			if len(b.data) > 0 {
+				return nil
+			}
 		}
-		if len(r.blocks) == 0 {
-			return nil, io.EOF
-		}
-		b := r.blocks[0]
-		switch b.wait(); {
-		case b.err == nil && len(b.data) > 0:
-			return b, nil
-		case b.err == nil:
-			r.drop(1)
-		case !errors.Is(b.err, fetch.ErrGone) && !errors.Is(b.err, fetch.ErrLacking):
-			return nil, b.err
-		case try == staleTries:
-			return nil, fmt.Errorf("inode %d at %d: %w: %v", r.object.Attr.Ino, b.off, dfs.EIO, b.err)
-		default:
-			r.drop(len(r.blocks))
-			wait.For(r.ctx, time.Duration(try)*stalePause)
-			r.off, r.object.known, try = b.off, 0, try+1
-		}
-	}
+	}, func() {
+		r.drop(len(r.blocks))
+		r.off, r.object.known = b.off, 0
+	})
+	return b, err
 }
 
 // request begins to fetch further blocks. doubts is that of fetch.Part.

@@ -1,0 +1,30 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+)
+
+// movedTries is how often a read asks for its extents again.
+const movedTries = 3
+
+// Follow calls read, and again after forget if the bytes may have moved: a conversion or a defragmentation frees the chunks
+// that cached extents name. doubts is for Part.Doubts. Bytes that stay away are an EIO.
+func Follow(ctx context.Context, read func(doubts bool) error, forget func()) error {
+	for try := 0; ; try++ {
+		err := read(try == 0)
+		switch {
+		case !errors.Is(err, ErrGone) && (try > 0 || !errors.Is(err, ErrLacking)):
+			return err
+		case try == movedTries:
+			return fmt.Errorf("%w: %w", dfs.EIO, err) // the first errno counts, and a server's is ENOENT
+		}
+		forget()
+		wait.For(ctx, time.Duration(min(try, 1))*serverPause)
+	}
+}
