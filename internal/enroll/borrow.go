@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,11 +27,11 @@ func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
 	if !p.NoAdmin {
 		return nil
 	}
-	mounts := slices.DeleteFunc(slices.Clone(list), func(f found) bool { return f.Cluster != keys.Cluster || f.Role != auth.Mount })
+	mounts := slices.DeleteFunc(slices.Clone(list), func(f found) bool { return f.Cluster != keys.Cluster || f.Role != p.Role })
 	differs := func(f found) bool { return f.Restrict != keys.Restrict || f.Area != keys.Area }
 	if len(mounts) > 0 && mounts[0].own {
 		if differs(mounts[0]) && mounts[0].Limited() {
-			return fmt.Errorf("the masters no longer take the limited certificate of %s: mount it with a new token", p.Mountpoint)
+			return fmt.Errorf("the masters no longer take the limited certificate of %s: start it with a new token", cmp.Or(p.Mountpoint, "this gateway"))
 		}
 		return nil
 	}
@@ -38,12 +39,27 @@ func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
 	for _, f := range mounts {
 		// Root of a master's machine needs no token, also beside a limited mount that is still in its place.
 		if differs(f) && (lender >= 0 || !inUse(f.mountpoint)) {
-			return fmt.Errorf("%s has no certificate, and those of this machine differ in their rights: mount it once with a token of 'dfs auth token'. If it is not meant to have the rights of %s, and that mount is gone, you can also remove %s",
+			return fmt.Errorf("%s has no certificate, and beside a limited one dfs does not guess its rights, even for root of a master: mount it once with a token of 'dfs auth token --role mount'. If it is not meant to have the rights of %s, and that mount is gone, you can also remove %s",
 				p.Mountpoint, cmp.Or(f.mountpoint, "another place"), f.file)
 		}
 	}
 	if lender >= 0 {
 		p.Lender = mounts[lender].mountpoint
+	}
+	return nil
+}
+
+// checkJoin is checkGuess before the masters sign a new certificate, which would stay in their list after a refusal.
+func (p *Program) checkJoin(ctx context.Context, list, usable []found) error {
+	for _, f := range list {
+		if !f.known || slices.ContainsFunc(usable, func(x found) bool { return x.Cluster == f.Cluster && x.Role == p.Role }) {
+			continue
+		}
+		err := p.checkGuess(list, &auth.Keys{Identity: auth.Identity{Cluster: f.Cluster, Restrict: p.Restrict}})
+		// Another cluster may have these addresses by now.
+		if err != nil && slices.ContainsFunc(p.Masters, func(addr string) bool { return rpc.ClusterAt(ctx, p.Dialer, addr) == f.Cluster }) {
+			return err
+		}
 	}
 	return nil
 }

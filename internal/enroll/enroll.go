@@ -153,6 +153,9 @@ func (p *Program) Ring(ctx context.Context) (*auth.Ring, error) {
 		}
 		return ring, nil
 	}
+	if err := p.checkJoin(ctx, list, usable); err != nil {
+		return nil, err
+	}
 	p.Have = auth.NewRing(keysOf(usable)...)
 	keys, err := p.Get(ctx)
 	if errors.Is(err, rpc.ErrNeedsToken) || err == nil && keys != nil && keys.Role == auth.Mount && p.Role == auth.Admin {

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
@@ -154,6 +155,12 @@ func TestNoGuessWidensRights(t *testing.T) {
 	check("/proc", "token")
 	program("/mnt/renamed").keep(limited, 0)
 	check("/mnt/new", "/mnt/renamed")
+	gateway := program("")
+	gateway.Role = auth.S3
+	gateway.complete()
+	if list, err := gateway.read(); err != nil || gateway.checkGuess(list, full) != nil {
+		t.Errorf("the certificate of a mount stops a gateway: %v", err)
+	}
 	program("/mnt/all").keep(full, 0)
 	if ring, err := program("/proc").Ring(t.Context()); err != nil || len(ring.All()) != 1 || ring.Of(5).ID != limited.ID {
 		t.Errorf("the limited mount has %v, %v", ring.All(), err)
@@ -187,5 +194,40 @@ func TestClusterWithoutCertificates(t *testing.T) {
 	defer cancel()
 	if _, err := gone.Ring(ctx); err == nil {
 		t.Error("no master answers, and there is no error")
+	}
+}
+
+// describer is a master that only says which cluster it is of.
+type describer struct{ authpb.UnimplementedAuthServer }
+
+func (describer) Describe(context.Context, *authpb.DescribeRequest) (*authpb.DescribeReply, error) {
+	return &authpb.DescribeReply{Cluster: 5, Offered: true}, nil
+}
+
+func TestAGuessIsRefusedBeforeTheMastersSign(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := rpc.NewServer(func() dfs.ClusterID { return 5 }, authpb.Auth_Describe_FullMethodName)
+	authpb.RegisterAuthServer(s, describer{})
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = s.Serve(l) })
+	defer func() { s.Stop(); wg.Wait() }()
+	a, err := auth.NewAuthority(5)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tenant, err := a.Issue(auth.Identity{ID: 1, Role: auth.Mount, Cluster: 5, Area: 17})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &Program{Enroll: rpc.Enroll{Masters: []string{l.Addr().String()}, Role: auth.Mount}, Dirs: []string{t.TempDir()}, Mountpoint: "/mnt/tenant"}
+	p.keep(tenant, 0)
+	p.Mountpoint = "/mnt/new"
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if _, err := p.Ring(ctx); err == nil || !strings.Contains(err.Error(), "/mnt/tenant") {
+		t.Errorf("got %v", err)
 	}
 }
