@@ -111,7 +111,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "REPAIRING", Severity: Warning, AlertAfter: time.Hour, StopsRestarts: true,
-		Meaning: "Some data has fewer copies than its policy wants. The servers restore them, the most endangered data first.",
+		Meaning: "Some data has fewer copies than its policy wants, or a restarted server is still checking that. The servers restore the copies, the most endangered data first.",
 		Next:    "nothing; if data waits for a server that is down, start that server, or wait until other servers take over (repair-after)",
 	},
 	{

@@ -178,6 +178,9 @@ func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bo
 		kp.logger.Warn("policy refused", "policy", layout, "err", err)
 		return dfs.EINVAL, nil
 	}
+	if err := kp.setGivenUp(ctx, m, slices.DeleteFunc(GivenUp(m), func(l dfs.Layout) bool { return l == layout })); err != nil {
+		return 0, err
+	}
 	// Many groups take several changes. The leader finishes them if the caller gives up, so its next try is short.
 	_, err := kp.changeMapLocked(kp.ctx, []dfs.Layout{layout}, nil)
 	return dfs.OK, kp.group.Failure(err)

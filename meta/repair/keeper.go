@@ -78,6 +78,8 @@ type Keeper struct {
 	rowsRead atomic.Uint64      // chunks that reports have had looked up in the rows
 	probes   singleflight.Group // of servers that clients have reported
 
+	unchecked sync.Map // by dfs.NodeID: see Restarted
+
 	mapMu     turn.Mutex      // held while the map changes or chunks are dropped, over proposals, which are bounded
 	planned   dfs.Epoch       // the last map that was as it should be
 	plannedAt time.Time       // when it was so

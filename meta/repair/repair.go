@@ -184,6 +184,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 	if err := kp.takeReport(ctx, server, req); err != nil {
 		return nil, kp.group.Failure(err)
 	}
+	kp.noteChecked(req)
 	out := &metapb.RepairsReply{Later: later}
 	most := asked(req)
 	wanted := kp.chunks.nextRepairs(server, most)

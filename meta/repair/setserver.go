@@ -26,6 +26,11 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 			return nil, kp.group.Failure(err)
 		}
 	}
+	if req.Change == adminpb.SetServerRequest_DRAIN || req.Change == adminpb.SetServerRequest_REPLACE {
+		if err := kp.giveUpUnused(ctx, req.Name); err != nil {
+			return nil, err
+		}
+	}
 	_, err := kp.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		if req.Change == adminpb.SetServerRequest_RESUME && readmit(servers, req.Name) {
 			return servers, nil
@@ -120,7 +125,7 @@ func drain(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server) error {
 // holdAll returns an error when servers cannot hold all layouts in use.
 func holdAll(m *dfs.ClusterMap, servers []dfs.Server) error {
 	for layout := range layoutsOf(m) {
-		if err := placement.Holds(servers, layout); err != nil {
+		if err := placement.Holds(servers, layout); err != nil && !slices.Contains(GivenUp(m), layout) {
 			return err
 		}
 	}
@@ -176,7 +181,7 @@ func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]
 			return status.Errorf(codes.FailedPrecondition, "a disk of chunk server %s cannot be read: wait until it is back, or its data is restored (dfs status)", m.Server(id).Name)
 		}
 	}
-	groups := 0
+	groups, givenUp := 0, GivenUp(m)
 	for pg, acting := range m.Acting {
 		left := 0
 		for _, id := range acting {
@@ -184,7 +189,7 @@ func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]
 				left++
 			}
 		}
-		if left < pg.Layout().MinWrite() {
+		if left < pg.Layout().MinWrite() && !slices.Contains(givenUp, pg.Layout()) {
 			groups++
 		}
 	}

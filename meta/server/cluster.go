@@ -91,6 +91,7 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 		}
 		for i := range servers {
 			if have := &servers[i]; have.ID == server.ID {
+				l.keeper.Restarted(server.ID)
 				if have.State == dfs.ServerDrain || have.Leaving {
 					server.State = dfs.ServerDrain
 				}

@@ -72,6 +72,9 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 		d.groups(snap.unused)
 	}
 	d.repair(out.Repair.GetLost() > 0 && s.keepsUnknown())
+	if len(snap.unchecked) > 0 && out.Repair.GetChunks() == 0 {
+		d.say("REPAIRING", warning, "wait a moment", "chunk server %s has rejoined, and is checking whether its disks lack data", snap.unchecked[0])
+	}
 	d.awayDisks()
 	d.leader()
 	s.scrubber.Reasons(out.Masters, d.say)
@@ -177,13 +180,13 @@ func (d *diagnosis) sayQuotas(quotas []*meta.Quota) {
 }
 
 // groups looks for placement groups with too few servers.
-func (d *diagnosis) groups(unused dfs.Layout) {
+func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 	next := "add chunk servers; wait a moment if one has just joined"
 	if slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return x.State == dfs.ServerDown.String() }) {
 		next = "bring the servers that are down back"
 	}
 	for _, g := range d.Groups {
-		if dfs.Layout(g.Layout) == unused {
+		if unused[dfs.Layout(g.Layout)] {
 			continue
 		}
 		if g.Unwritable > 0 {
@@ -378,9 +381,9 @@ func (d *diagnosis) masters() {
 // policies looks for policies in use that the servers cannot satisfy.
 func (d *diagnosis) policies(snap *overview) {
 	for _, l := range snap.layouts {
-		if l == snap.unused {
+		if snap.unused[l] {
 			d.say("POLICY_UNSATISFIED", note, "nothing, unless writes wait in an older folder: then add chunk servers, or give it another policy",
-				"the cluster has too few chunk servers for %s, which the root had at first", l)
+				"the cluster has too few chunk servers for %s, which was in use earlier", l)
 		} else if err := placement.Holds(snap.m.Servers, l); err != nil {
 			d.say("POLICY_UNSATISFIED", warning, "add chunk servers", "%v", err)
 		}

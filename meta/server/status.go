@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/gossip"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -19,11 +20,13 @@ type overview struct {
 	masters  []meta.Master
 	sessions []meta.Session
 	layouts  []dfs.Layout
-	unused   dfs.Layout // see unusedDefault; 0: none
-	layout   dfs.Layout // of the root
+	unused   map[dfs.Layout]bool // see unusedLayouts
+	layout   dfs.Layout          // of the root
 	counters meta.Counters
 	quotas   []*meta.Quota
 	named    int // snapshots
+
+	unchecked []string // chunk servers
 }
 
 // Status reports how the cluster is.
@@ -46,7 +49,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		if snap.layouts, err = v.Layouts(); err != nil {
 			return err
 		}
-		if snap.unused, err = unusedDefault(v, snap.m); err != nil {
+		if snap.unused, err = unusedLayouts(v, snap.m); err != nil {
 			return err
 		}
 		if snap.quotas, err = v.Quotas(); err != nil {
@@ -82,26 +85,31 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	out.Groups = slices.Clone(groups.ByLayout)
 	l.addSessions(out, &snap)
 	l.addWork(out)
+	snap.unchecked = l.keeper.Unchecked(snap.m)
 	l.addRepair(out)
 	s.addReasons(out, &snap)
 	return out, nil
 }
 
-// unusedDefault returns the default layout if the cluster is too small for it, and works without it: the root has another
-// one, and no data has this one. Else a cluster of one or two chunk servers would never be healthy.
-func unusedDefault(v meta.View, m *dfs.ClusterMap) (dfs.Layout, error) {
-	if placement.Holds(m.Servers, dfs.DefaultLayout) == nil {
-		return 0, nil
+// unusedLayouts returns the layouts that the cluster is too small for, and works without: neither the root nor any data has
+// them. They are the default, and those that a drain has given up. Else such a cluster would never be healthy.
+func unusedLayouts(v meta.View, m *dfs.ClusterMap) (map[dfs.Layout]bool, error) {
+	unused := map[dfs.Layout]bool{}
+	for _, l := range append(repair.GivenUp(m), dfs.DefaultLayout) {
+		if placement.Holds(m.Servers, l) == nil {
+			continue
+		}
+		root, err := v.GetAttr(dfs.RootIno)
+		if err != nil {
+			return nil, err
+		}
+		filled, err := repair.HasChunks(v, l)
+		if err != nil {
+			return nil, err
+		}
+		unused[l] = !filled && root.Layout != l
 	}
-	root, err := v.GetAttr(dfs.RootIno)
-	if err != nil || root.Layout == dfs.DefaultLayout {
-		return 0, err
-	}
-	next, err := v.Chunks(dfs.MakeChunkID(dfs.DefaultLayout, 0)-1, 1)
-	if err != nil || len(next) > 0 && next[0].ID.Layout() == dfs.DefaultLayout {
-		return 0, err
-	}
-	return dfs.DefaultLayout, nil
+	return unused, nil
 }
 
 func (s *Server) addMasters(out *adminpb.StatusReply, snap *overview, peers []replica.Peer, members map[dfs.NodeID]gossip.Member) {
