@@ -363,8 +363,14 @@ func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	if keys := c.Reopened.Keys; len(keys) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys are back; before gateways start, run 'dfs s3 key remove' for those that had ended: %s\n", cli.Printable(strings.Join(keys, ", ")))
 	}
+	if keys := c.Reopened.LostKeys; len(keys) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys do not work, because the backup is of another CA; remove them, and add new ones: %s\n", cli.Printable(strings.Join(keys, ", ")))
+	}
 	if buckets := c.Reopened.Buckets; len(buckets) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these buckets have their old policy or ACL again, which may let in guests that you have shut out since: %s\n", cli.Printable(strings.Join(buckets, ", ")))
+	}
+	if buckets := c.Reopened.Blocked; len(buckets) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "public access to these buckets is blocked until you run 'aws s3api delete-public-access-block --bucket NAME': %s\n", cli.Printable(strings.Join(buckets, ", ")))
 	}
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")

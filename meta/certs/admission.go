@@ -90,7 +90,9 @@ func (s *Service) withoutCertificate(ctx context.Context, authority string) (nam
 			if err != nil {
 				return err
 			}
-			if c.Authority != authority {
+			// After a restore the signer may be unknown. A server that is up has one that counts.
+			works := c.Id != 0 && c.Authority == "" && len(m.Security().Authorities) == 1 && m.Server(id) != nil && m.Server(id).State != dfs.ServerDown
+			if c.Authority != authority && !works {
 				names = append(names, name)
 			}
 		}

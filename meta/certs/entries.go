@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -84,4 +85,20 @@ func changedCertificate(v meta.View, id uint64, change func(*authpb.Certificate)
 	change(c)
 	e, err := entryOf(have, c)
 	return []meta.Entry{e}, err
+}
+
+// MaybeRenewed returns the changes that make the signer unknown for the certificates of some authorities. A backup cannot
+// say which of them were renewed after it, and one that works must not be listed as ended.
+func MaybeRenewed(v meta.View, authorities []string) (ops []meta.Op, err error) {
+	err = v.EachEntry(meta.CertificateTable, 0, func(e meta.Entry) (bool, error) {
+		c := &authpb.Certificate{}
+		if proto.Unmarshal(e.Value, c) != nil || c.Revoked != 0 || !slices.Contains(authorities, c.Authority) {
+			return true, nil
+		}
+		c.Authority = ""
+		e, err := entryOf(e, c)
+		ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{e}})
+		return true, err
+	})
+	return ops, err
 }

@@ -43,6 +43,10 @@ type copies struct {
 
 	holders []dfs.NodeID
 	lost    bool // the newest copy is on fewer servers than it was
+
+	// security is the setting that the newest copy has. A restore with an older one would open the cluster again, or find
+	// the S3 secrets sealed by a CA that is gone.
+	security string
 }
 
 func (c *copies) note(made time.Time, err error) {
@@ -66,7 +70,13 @@ func (c *copies) due(began time.Time, every time.Duration, m *dfs.ClusterMap) bo
 	if c.last.IsZero() {
 		return time.Since(began) >= min(every, backupRetry)
 	}
-	return time.Since(c.last) >= every || c.lost || c.leaving(m)
+	return time.Since(c.last) >= every || c.lost || c.leaving(m) || c.security != m.Security().String()
+}
+
+func (c *copies) noteSecurity(s dfs.Security) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.security = s.String()
 }
 
 // late reports whether the last copy is too old, with its time and the last error.
@@ -125,7 +135,7 @@ func (c *Copier) Run() {
 			continue
 		}
 		c.copies.setNoCopy(false)
-		made := time.Now()
+		made, security := time.Now(), c.g.Map().Security()
 		taken, err := c.copyOnce(c.t.Context())
 		c.copies.tried(made, taken)
 		if c.copies.note(made, err); early {
@@ -135,6 +145,7 @@ func (c *Copier) Run() {
 		if !taken {
 			continue
 		}
+		c.copies.noteSecurity(security)
 		found := c.survey(c.t.Context())
 		newest = found.newest
 		c.copies.noteHolders(found.holders, false)
@@ -148,6 +159,9 @@ func (c *Copier) Run() {
 func (c *Copier) findCopies() (newest string) {
 	if c.g.LookAtMap() != nil { // the map of a master that has just started lags behind its log
 		return ""
+	}
+	if s := c.g.Map().Security(); len(s.Authorities) < 2 { // else the last leader may have died before its copy
+		c.copies.noteSecurity(s)
 	}
 	found := c.survey(c.t.Context())
 	for _, h := range found.holders {

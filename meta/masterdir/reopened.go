@@ -1,11 +1,12 @@
 package masterdir
 
 import (
-	"cmp"
+	"encoding/xml"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"dfs/auth"
 	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -13,25 +14,57 @@ import (
 
 // Reopened is the access by S3 that a restore brings back. Nothing says which of it an admin has ended since the backup.
 type Reopened struct {
-	Keys    []string // the names of access keys
-	Buckets []string // those with a policy or an ACL
+	Keys     []string // the names of access keys
+	LostKeys []string // those whose secrets another authority has sealed
+	Buckets  []string // those with a policy or an ACL
+	Blocked  []string // of these, the ones that the restore has closed to the public
 }
 
-func reopenedBy(v meta.View) (r Reopened, err error) {
-	err = cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
-		k := &metapb.AccessKey{}
-		if proto.Unmarshal(e.Value, k) == nil { // else no gateway can use it
+// survey fills the lists, and returns the changes that block public access. Gateways reconnect before an admin can look.
+// An unreadable row is among the problems of the restore, and must not stop it.
+func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
+	_ = v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
+		switch k := (&metapb.AccessKey{}); {
+		case proto.Unmarshal(e.Value, k) != nil: // no gateway can use it
+		case k.Secret != "" || a != nil && k.Sealed[a.ID()] != nil:
 			r.Keys = append(r.Keys, k.Name)
+		default:
+			r.LostKeys = append(r.LostKeys, k.Name)
 		}
 		return true, nil
-	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
+	})
+	_ = v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		b := &metapb.Bucket{}
 		if proto.Unmarshal(e.Value, b) == nil && len(b.Settings[object.PolicySetting])+len(b.Settings["acl"]) > 0 {
 			r.Buckets = append(r.Buckets, b.Name)
+			if next, changed := blocked(e, b); changed {
+				r.Blocked, ops = append(r.Blocked, b.Name), append(ops, &meta.PutEntries{Entries: []meta.Entry{next}})
+			}
 		}
 		return true, nil
-	}))
-	slices.Sort(r.Keys)
-	slices.Sort(r.Buckets)
-	return r, err
+	})
+	for _, names := range [][]string{r.Keys, r.LostKeys, r.Buckets, r.Blocked} {
+		slices.Sort(names)
+	}
+	return ops
+}
+
+// blocked returns the entry of a bucket with S3's public access block, which gateways of all versions obey.
+func blocked(e meta.Entry, b *metapb.Bucket) (_ meta.Entry, changed bool) {
+	const setting = "block"
+	var block struct {
+		XMLName xml.Name `xml:"PublicAccessBlockConfiguration"`
+
+		BlockPublicAcls, IgnorePublicAcls, BlockPublicPolicy, RestrictPublicBuckets bool
+	}
+	if xml.Unmarshal(b.Settings[setting], &block) == nil && block.IgnorePublicAcls && block.RestrictPublicBuckets {
+		return e, false
+	}
+	block.IgnorePublicAcls, block.RestrictPublicBuckets = true, true
+	e.Revision++
+	text, err := xml.Marshal(block)
+	if b.Settings[setting], b.Revision = text, e.Revision; err == nil {
+		e.Value, err = proto.Marshal(b)
+	}
+	return e, err == nil && len(e.Value) <= meta.EntryBytesMax
 }

@@ -193,11 +193,18 @@ func (c *Checked) restoreAuthority(t meta.Table, o RestoreOptions, at dfs.Time) 
 	if c.authority.Cluster() != c.Cluster {
 		return fmt.Errorf("the authority is of another cluster than the backup: want authority.pem of a master of cluster %v", c.Cluster)
 	}
-	now.Authorities = []string{c.authority.ID()}
 	ops, err := endTokens(meta.NewView(t))
 	if err != nil {
 		return err
 	}
+	if !c.NewAuthority {
+		replaced := slices.DeleteFunc(now.Authorities, func(id string) bool { return id == c.authority.ID() })
+		more, err := certs.MaybeRenewed(meta.NewView(t), replaced)
+		if ops = append(ops, more...); err != nil {
+			return err
+		}
+	}
+	now.Authorities = []string{c.authority.ID()}
 	return applyAll(t, at, append(ops, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}))
 }
 
@@ -258,6 +265,9 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	if err == nil {
 		err = c.restoreAuthority(batch, o, dfs.TimeOf(at))
 	}
+	if err == nil {
+		err = applyAll(batch, dfs.TimeOf(at), c.Reopened.survey(meta.NewView(batch), c.authority))
+	}
 	if err != nil {
 		return errors.Join(err, batch.Close())
 	}
@@ -271,7 +281,6 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	}
 	err = rows.View(func(r meta.Reader) error {
 		c.Problems = query.Check(r)
-		c.Reopened, _ = reopenedBy(meta.NewView(r)) // an unreadable row is among the problems, and must not stop a restore
 		return nil
 	})
 	if err != nil {

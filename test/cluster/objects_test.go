@@ -490,6 +490,7 @@ func TestSecretsOutliveTheAuthorityAndReachOnlyGateways(t *testing.T) {
 		c := Start(t, Options{ChunkServers: 3, Mem: true, Level: 10})
 		key, replaced := c.addAccessKey(), ""
 		for authorities := 1; authorities <= 2; authorities++ {
+			before := c.statusNow().Commit
 			c.enable(&authpb.EnableRequest{Replaces: replaced})
 			replaced = c.certified(authorities)[0]
 			c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -497,6 +498,13 @@ func TestSecretsOutliveTheAuthorityAndReachOnlyGateways(t *testing.T) {
 				return err
 			}))
 			c.certified(1)
+			if time.Sleep(5 * time.Second); authorities == 1 {
+				time.Sleep(time.Minute) // until the first backup
+			}
+			r, err := c.chunks[0].server.Backups(t.Context(), nil)
+			if n := len(r.GetBackups()); n == 0 || r.Backups[n-1].Index <= before {
+				t.Errorf("no backup follows the new authority: %v, %v", r, err)
+			}
 		}
 		c.Kill(c.Leader())
 		for _, role := range []auth.Role{auth.S3, auth.Mount} {

@@ -17,14 +17,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
 	metaserver "dfs/meta/server"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
+	"dfs/proto/metapb"
 )
 
 // revokeByName ends a certificate.
@@ -112,6 +115,35 @@ func TestRevokedChunkServerComesBackEmpty(t *testing.T) {
 			t.Errorf("a removed server is not revoked without force: %v", err)
 		}
 	})
+}
+
+func TestRestoreFromBeforeANewAuthority(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Options{Masters: 1, ChunkServers: 1, Security: metaserver.SecurityRequired})
+	c.addAccessKey()
+	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		bucket := &metapb.Bucket{Name: "site", Settings: map[string][]byte{object.PolicySetting: []byte("{}")}}
+		return errorOf(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: uint64(dfs.RootIno), Bucket: bucket}))
+	}))
+	backup, m := c.backup(), c.masters[0]
+	c.enable(&authpb.EnableRequest{Replaces: c.certified(1)[0]})
+	c.certified(2)
+	authority, err := disk.Load(disk.OS(), filepath.Join(m.dir, "authority.pem"), auth.DecodeAuthority)
+	c.Kill(m.name)
+	c.ok(errors.Join(err, os.RemoveAll(m.dir)))
+	checked, err := masterdir.RestoreBackup(bytes.NewReader(backup), masterdir.RestoreOptions{Dir: m.dir, Name: m.name, Authority: authority})
+	if err != nil || len(checked.Reopened.Keys) > 0 {
+		t.Errorf("keys without a secret are back: %v, %v", checked.Reopened, err)
+	}
+	c.Restart(m.name)
+	c.certified(1)
+	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		r, err := metapb.NewObjectsClient(conn).Registered(ctx, &metapb.RegisteredRequest{Bucket: []byte("site")})
+		if err == nil && !bytes.Contains(r.Bucket.GetSettings()["block"], []byte("<RestrictPublicBuckets>true")) {
+			t.Errorf("the bucket may be public: %v", r.Bucket)
+		}
+		return err
+	}))
 }
 
 // TestRevocationOutlivesARestore restores all masters from a backup. An old one does not know the revocations, but the chunk
