@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -168,6 +169,8 @@ type authView struct {
 	Certificates []certificateView `json:"certificates"`
 	Tokens       []tokenOpen       `json:"tokens"`
 	Clear        []sessionClear    `json:"sessions_without_certificate"`
+
+	mounts map[string][]string // HOST:MOUNTPOINT, by the id of the certificate
 }
 
 type certificateView struct {
@@ -244,7 +247,10 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 		}
 		v.Tokens = append(v.Tokens, tokenOpen{Number: r.Numbers[i], Name: string(t.Name), Roles: strings.Join(roles, ","), Rights: what, Uses: t.Uses, Ends: t.Ends})
 	}
+	v.mounts = map[string][]string{}
 	for _, s := range r.Sessions {
+		id := fmt.Sprintf("%016x", s.Certificate)
+		v.mounts[id] = append(v.mounts[id], s.Host+":"+s.Mountpoint)
 		if s.Certificate == 0 {
 			v.Clear = append(v.Clear, sessionClear{Session: s.Id, Host: s.Host, Mountpoint: s.Mountpoint})
 		}
@@ -410,6 +416,11 @@ have. 'dfs auth require' then ends the old one.`,
 			fmt.Fprintln(cmd.OutOrStdout(), first+`
   dfs auth status     lists those that have none yet
   dfs auth require    then lets in no program without one`)
+			if renew {
+				fmt.Fprintln(cmd.ErrOrStderr(), `warning: S3 keys keep their secrets, and a stolen master's folder has them: replace each key of 'dfs s3 key list'
+copy the new authority.pem, and make new backup files: it cannot open the S3 secrets in older ones
+Prometheus needs a new certificate from 'dfs auth certificate'`)
+			}
 			return nil
 		},
 	}
@@ -476,7 +487,7 @@ func (g *global) setSecurity(ctx context.Context, req *authpb.SetSecurityRequest
 }
 
 func newAuthRevoke(g *global) *cobra.Command {
-	var force, nodes bool
+	var force, nodes, yes bool
 	var token uint32
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
@@ -491,6 +502,9 @@ func newAuthRevoke(g *global) *cobra.Command {
 			}
 			if (req.Name == "") == (token == 0) || nodes && token != 0 {
 				return cli.Usagef("want a NAME or --token NUMBER, see 'dfs auth list'")
+			}
+			if err := g.confirmRevoke(cmd, req.Name, yes || force); err != nil {
+				return err
 			}
 			var r *authpb.RevokeReply
 			admitted := false
@@ -527,7 +541,28 @@ func newAuthRevoke(g *global) *cobra.Command {
 	cmd.Flags().BoolVar(&nodes, "nodes", false, "with a stolen Kubernetes controller, also revoke the keys of all its nodes; their pods lose their volumes")
 	cmd.Flags().BoolVar(&force, "force", false, "also a daemon that the cluster uses, or an id that the list lacks")
 	cmd.Flags().Uint32Var(&token, "token", 0, "number of a token")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask on a terminal before mounts that use a master's mount.pem end")
 	return cmd
+}
+
+// confirmRevoke names the mounts that a revocation will end. It asks only for a master's mount.pem, which mounts use
+// without being told to, and only on a terminal, because scripts revoke without --yes.
+func (g *global) confirmRevoke(cmd *cobra.Command, name string, yes bool) error {
+	if name == "" {
+		return nil
+	}
+	v, err := g.fetchAuth(cmd.Context())
+	if cli.Code(err) == cli.ExitTimeout { // other failures of the list must not stop a revocation
+		return err
+	}
+	borrowed := false
+	for _, c := range v.Certificates {
+		if mounts := v.mounts[c.ID]; len(mounts) > 0 && (c.Name == name || c.ID == name) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "These mounts lose their access and their unsynced data: %s\n", cli.Printable(strings.Join(mounts, ", ")))
+			borrowed = borrowed || strings.HasPrefix(c.Name, rpc.MountFile+"@")
+		}
+	}
+	return command.Confirm(cmd, yes || !borrowed || !command.IsTerminal(os.Stdin) || !command.IsTerminal(os.Stderr))
 }
 
 // eventView is a part of the schema of `dfs auth log -o json`.

@@ -79,13 +79,26 @@ func (g *global) examine(ctx context.Context) doctorView {
 	if err := g.examineCluster(ctx, &found); cli.Code(err) == cli.ExitUsage {
 		found.Add("cluster", health.Note, "give --masters", "not checked: %v", err)
 	} else if command.NotAllowed(err) {
-		found.Add("cluster", health.Note, "run 'dfs auth token --role viewer --uses 1' on a machine of a master, and give --masters TOKEN@ADDRESS once", "not checked: this user has no certificate for that")
+		g.examineAsClient(ctx, &found)
 	} else if err != nil {
 		known := g.withoutStatus(ctx)
 		found.Add("cluster", health.Critical, known.next(), "%v", err)
 		g.examinePackets(ctx, &found, known.cluster, known.daemons)
 	}
 	return doctorView{"dfs.doctor/v1", found}
+}
+
+// examineAsClient checks the network without the status. A mount's certificate is enough to learn the daemons, and to probe them.
+func (g *global) examineAsClient(ctx context.Context, found *machine.Findings) {
+	const next = "run 'dfs auth token --role viewer --uses 1' on a machine of a master, and give --masters TOKEN@ADDRESS once"
+	found.Add("cluster", health.Note, next, "not checked: this user has no certificate for that")
+	known := g.withoutStatus(ctx)
+	if !slices.ContainsFunc(known.daemons, func(d endpoint) bool { return d.server != 0 }) {
+		found.Add("network", health.Warning, next, "not checked: the masters have named no chunk server to this user")
+		return
+	}
+	examineNetwork(ctx, found, known.daemons)
+	g.examinePackets(ctx, found, known.cluster, known.daemons)
 }
 
 func (g *global) examineCluster(ctx context.Context, found *machine.Findings) error {
@@ -106,7 +119,7 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 		return rpc.ErrNeedsToken
 	}
 	examineSkew(found, st.TimeNanos, asked, answered)
-	examineNetwork(ctx, found, st)
+	examineNetwork(ctx, found, daemonsOf(st))
 	g.examinePackets(ctx, found, dfs.ClusterID(st.Cluster), daemonsOf(st))
 	examineVersions(found, st)
 	if !g.LacksRole(authpb.Auth_List_FullMethodName) {
@@ -151,17 +164,12 @@ func examineSkew(found *machine.Findings, leaderNanos int64, asked, answered tim
 	}
 }
 
-// examineNetwork connects to each daemon that the leader takes for alive, as a mount here would.
-func examineNetwork(ctx context.Context, found *machine.Findings, st *adminpb.StatusReply) {
+// examineNetwork connects to each daemon that is not known to be down, as a mount here would.
+func examineNetwork(ctx context.Context, found *machine.Findings, daemons []endpoint) {
 	var addrs []string
-	for _, m := range st.Masters {
-		if m.Alive {
-			addrs = append(addrs, m.Addr)
-		}
-	}
-	for _, s := range st.Servers {
-		if s.Alive {
-			addrs = append(addrs, s.Addr)
+	for _, d := range daemons {
+		if !d.down {
+			addrs = append(addrs, d.addr)
 		}
 	}
 	trips, errs := make([]time.Duration, len(addrs)), make([]error, len(addrs))
@@ -173,7 +181,7 @@ func examineNetwork(ctx context.Context, found *machine.Findings, st *adminpb.St
 	before := len(*found)
 	for i, addr := range addrs {
 		if errs[i] != nil {
-			found.Add("network", health.Critical, "open the port in the firewalls, or give that daemon another --advertise", "this machine does not reach %s: %v", addr, errs[i])
+			found.Add("network", health.Critical, "if that daemon runs, open the port in the firewalls, or give it another --advertise", "this machine does not reach %s: %v", addr, errs[i])
 		} else if trips[i] > roundTripMost {
 			found.Add("network", health.Note, "", "a round trip to %s takes %s, and each fsync at least as long", addr, text.Duration(trips[i]))
 		}

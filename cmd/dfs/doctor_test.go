@@ -22,7 +22,7 @@ func TestDoctorFindsAClockAPortAndVersions(t *testing.T) {
 		examineSkew(&found, asked.Add(leader).UnixNano(), asked, asked.Add(6*time.Second))
 	}
 	st := &adminpb.StatusReply{Servers: []*adminpb.Server{{Name: "closed", Addr: l.Addr().String(), Alive: true, Version: "old"}, {Name: "down"}}}
-	examineNetwork(t.Context(), &found, st)
+	examineNetwork(t.Context(), &found, daemonsOf(st))
 	examineVersions(&found, st)
 	got := ""
 	for _, f := range found {

@@ -33,15 +33,16 @@ const (
 type endpoint struct {
 	name, addr string
 	server     dfs.NodeID // 0: a master
+	down       bool       // for the leader
 }
 
 // daemonsOf also lists the daemons that are down for the leader, because lost packets may be the reason.
 func daemonsOf(st *adminpb.StatusReply) (all []endpoint) {
 	for _, m := range st.Masters {
-		all = append(all, endpoint{"master " + m.Name, m.Addr, 0})
+		all = append(all, endpoint{"master " + m.Name, m.Addr, 0, !m.Alive})
 	}
 	for _, s := range st.Servers {
-		all = append(all, endpoint{"chunk server " + s.Name, s.Addr, dfs.NodeID(s.Id)})
+		all = append(all, endpoint{"chunk server " + s.Name, s.Addr, dfs.NodeID(s.Id), !s.Alive})
 	}
 	return all
 }
@@ -91,7 +92,7 @@ func (g *global) withoutStatus(ctx context.Context) (known hearsay) {
 		said := make([]hearsay, len(masters))
 		var wg sync.WaitGroup
 		for i, addr := range masters {
-			wg.Go(func() { said[i] = hearMaster(ctx, pool, addr) })
+			wg.Go(func() { said[i] = g.hearMaster(ctx, pool, addr) })
 		}
 		wg.Wait()
 		for _, h := range said {
@@ -104,7 +105,7 @@ func (g *global) withoutStatus(ctx context.Context) (known hearsay) {
 	return known
 }
 
-func hearMaster(ctx context.Context, pool *rpc.Pool, addr string) (h hearsay) {
+func (g *global) hearMaster(ctx context.Context, pool *rpc.Pool, addr string) (h hearsay) {
 	conn, err := pool.ConnToMaster(addr)
 	if err != nil {
 		return h
@@ -115,15 +116,17 @@ func hearMaster(ctx context.Context, pool *rpc.Pool, addr string) (h hearsay) {
 	}
 	h.cluster, h.leader = pool.Cluster(), hello.LeaderAddr
 	for _, addr := range hello.Masters {
-		h.daemons = append(h.daemons, endpoint{"the master", addr, 0})
+		h.daemons = append(h.daemons, endpoint{"the master", addr, 0, false})
 	}
-	if c, err := metapb.NewFitnessClient(conn).Condition(ctx, &metapb.FitnessRequest{}); err == nil && fitness.Flaw(c.Flaws)&fitness.HungDisk != 0 {
-		h.hung = hello.Name
+	if !g.LacksRole(metapb.Fitness_Condition_FullMethodName) {
+		if c, err := metapb.NewFitnessClient(conn).Condition(ctx, &metapb.FitnessRequest{}); err == nil && fitness.Flaw(c.Flaws)&fitness.HungDisk != 0 {
+			h.hung = hello.Name
+		}
 	}
 	if m, err := mapchange.Fetch(ctx, metapb.NewClusterClient(conn), nil); err == nil {
 		for _, s := range m.Servers {
 			if s.State != dfs.ServerGone {
-				h.daemons = append(h.daemons, endpoint{"chunk server " + s.Name, s.Addr, s.ID})
+				h.daemons = append(h.daemons, endpoint{"chunk server " + s.Name, s.Addr, s.ID, s.State == dfs.ServerDown})
 			}
 		}
 	}

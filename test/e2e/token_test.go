@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -130,7 +131,16 @@ func TestCertificatesOfAMastersFolderCanBeRevoked(t *testing.T) {
 	if err := os.Remove(filepath.Join(m.dir, ".dfs-snapshots", "kept")); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("a mount on the machine of a master removes a snapshot: %v", err)
 	}
-	c.says(t, 0, "1 session ended", "auth", "revoke", "mount.pem@master-1")
+	doctor := c.line("admin", []string{"dfs", "--masters", c.addrs[0], "doctor"})
+	said, _ := exec.Command("env", append([]string{enroll.FileVariable + "=" + filepath.Join(c.masterDir(0), "mount.pem")}, doctor...)...).Output() // it judges this machine too
+	if !bytes.Contains(said, []byte("large packets pass")) {
+		t.Errorf("the doctor with a mount's certificate:\n%s", said)
+	}
+	revoke := c.line("admin", []string{"dfs", "--masters", c.addrs[0], "auth", "revoke", "mount.pem@master-1"})
+	said, err = exec.Command("env", append([]string{enroll.FileVariable + "=" + file}, revoke...)...).CombinedOutput()
+	if err != nil || !bytes.Contains(said, []byte(m.dir+"\nmount.pem@master-1 is revoked\n1 session ended")) {
+		t.Errorf("the revocation does not name the mount first: %s, %v", said, err)
+	}
 
 	// Restored metadata does not know a certificate either.
 	b, err = os.ReadFile(filepath.Join(c.masterDir(0), "authority.pem"))
