@@ -61,7 +61,7 @@ var table = []row{
 	{"meta/superseded", ". meta/group rpc proto/chunkpb internal/wait"},
 	{"meta/group", ". placement meta meta/guard meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},
 	{"meta/witness", ". internal/era meta meta/group meta/guard proto/chunkpb proto/metapb internal/health internal/mark internal/wait"},
-	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait internal/pace"},
+	{"meta/repair", ". gossip meta meta/group meta/replica meta/row placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait internal/pace"},
 	{"meta/fitness", ". meta meta/group meta/replica rpc proto/metapb internal/disk internal/reach internal/turn internal/wait"},
 	{"meta/lease", ". internal/heuristic meta/query meta meta/group rpc proto/metapb internal/nonce internal/throttle internal/wait"},
 	{"meta/duty", ". meta meta/row meta/group meta/lease meta/repair proto/adminpb"},
