@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -487,7 +486,7 @@ func (g *global) setSecurity(ctx context.Context, req *authpb.SetSecurityRequest
 }
 
 func newAuthRevoke(g *global) *cobra.Command {
-	var force, nodes, yes bool
+	var force, nodes bool
 	var token uint32
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
@@ -503,7 +502,7 @@ func newAuthRevoke(g *global) *cobra.Command {
 			if (req.Name == "") == (token == 0) || nodes && token != 0 {
 				return cli.Usagef("want a NAME or --token NUMBER, see 'dfs auth list'")
 			}
-			if err := g.confirmRevoke(cmd, req.Name, yes || force); err != nil {
+			if err := g.nameMounts(cmd, req.Name); err != nil {
 				return err
 			}
 			var r *authpb.RevokeReply
@@ -541,13 +540,11 @@ func newAuthRevoke(g *global) *cobra.Command {
 	cmd.Flags().BoolVar(&nodes, "nodes", false, "with a stolen Kubernetes controller, also revoke the keys of all its nodes; their pods lose their volumes")
 	cmd.Flags().BoolVar(&force, "force", false, "also a daemon that the cluster uses, or an id that the list lacks")
 	cmd.Flags().Uint32Var(&token, "token", 0, "number of a token")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask on a terminal before mounts that use a master's mount.pem end")
 	return cmd
 }
 
-// confirmRevoke names the mounts that a revocation will end. It asks only for a master's mount.pem, which mounts use
-// without being told to, and only on a terminal, because scripts revoke without --yes.
-func (g *global) confirmRevoke(cmd *cobra.Command, name string, yes bool) error {
+// nameMounts names the mounts that a revocation will end. It asks no question, which would stop released scripts.
+func (g *global) nameMounts(cmd *cobra.Command, name string) error {
 	if name == "" {
 		return nil
 	}
@@ -555,14 +552,12 @@ func (g *global) confirmRevoke(cmd *cobra.Command, name string, yes bool) error 
 	if cli.Code(err) == cli.ExitTimeout { // other failures of the list must not stop a revocation
 		return err
 	}
-	borrowed := false
 	for _, c := range v.Certificates {
 		if mounts := v.mounts[c.ID]; len(mounts) > 0 && (c.Name == name || c.ID == name) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "These mounts lose their access and their unsynced data: %s\n", cli.Printable(strings.Join(mounts, ", ")))
-			borrowed = borrowed || strings.HasPrefix(c.Name, rpc.MountFile+"@")
 		}
 	}
-	return command.Confirm(cmd, yes || !borrowed || !command.IsTerminal(os.Stdin) || !command.IsTerminal(os.Stderr))
+	return nil
 }
 
 // eventView is a part of the schema of `dfs auth log -o json`.

@@ -74,9 +74,6 @@ func (k *Keeper) Run() {
 // NoteChange says that the next scheduled snapshot would differ from the last one.
 func (k *Keeper) NoteChange() { k.current.Store(false) }
 
-// WakeSweep has the keeper look for old rows now.
-func (k *Keeper) WakeSweep() { k.sweep.Wake() }
-
 // Hurries reports whether the leader has just freed something whose space is needed now.
 func (k *Keeper) Hurries() bool { return k.room.hurries() }
 
