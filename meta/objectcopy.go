@@ -22,6 +22,10 @@ var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.Xat
 // grantsXattr is the ACL of an object. Any edit removes it, so that no later digest can make other data public.
 const grantsXattr = object.XattrPrefix + "acl"
 
+// editedXattr voids the digest of a file that was overwritten in place. rsync --inplace does not send a digest that the file
+// had before, so that has to stay. It does remove this attribute, unless its source is edited too.
+const editedXattr = object.XattrPrefix + "edited"
+
 // hasMark reports whether a command finds such an attribute.
 func (tx *tx) hasMark(in *row.Inode, name string) bool {
 	return tx.memo.level >= TrustLevel && in.Mark(name) != ""
@@ -48,6 +52,9 @@ func (r *keyReader) digest(in *row.Inode) (object.Digest, error) {
 	if value == "" {
 		return object.Digest{}, err
 	}
+	if edited, err := r.v.storedXattr(in, editedXattr); edited != "" || err != nil {
+		return object.Digest{}, err
+	}
 	d := object.DigestOf(value, &in.Attr)
 	level, _, err := r.v.Level()
 	if d.ETag != "" && level < TrustLevel { // older masters compare the conditions of writes with this ETag
@@ -65,6 +72,10 @@ func (tx *tx) setMark(in *row.Inode, name, value string) error {
 		in.KeepFolder()
 	case name == object.DigestXattr:
 		in.S3.Digest, in.S3.DigestRow = object.Digest{}, value != ""
+	case name == editedXattr && value == "" && in.IsFile():
+		digest, err := tx.v.storedXattr(in, object.DigestXattr)
+		in.S3.DigestRow = digest != ""
+		return err
 	case name == object.ReplacedXattr:
 		in.S3.Outdone = value != "" && in.IsFile()
 	case name == object.LongXattr && in.S3.HashedIn != 0:
@@ -87,6 +98,15 @@ func (tx *tx) dropDataXattrs(in *row.Inode, names ...string) (err error) {
 		}
 	}
 	return cmp.Or(err, tx.outdateTags(in))
+}
+
+// emptyObject follows the truncation with which cp begins.
+func (tx *tx) emptyObject(in *row.Inode) error {
+	edited, err := tx.v.storedXattr(in, editedXattr)
+	if edited != "" {
+		err = tx.dropDataXattrs(in, editedXattr, object.DigestXattr)
+	}
+	return cmp.Or(err, tx.dropDataXattrs(in, dataXattrs[:]...))
 }
 
 // outdateTags marks tags as those of earlier data. To remove them would end a policy's Deny together with its Allow.
@@ -124,32 +144,46 @@ func (tx *tx) noteEscaped(dir *row.Inode, e row.Dentry) error {
 	return err
 }
 
-// followDigests treats the digest of a copy as that of its original: touch(1) keeps it, and a write ends it for good.
+// followDigests treats the digest of a copy as that of its original: touch(1) keeps it, and a write ends it.
 func (tx *tx) followDigests() error {
 	for _, in := range tx.inodes {
-		if in.Edited && in.Dirty && in.S3.Digest.ETag == "" {
-			if err := tx.dropDataXattrs(in, grantsXattr); err != nil {
-				return err
-			}
-		}
-		if !in.Dirty || !in.S3.DigestRow {
+		edited := in.Edited && in.S3.Digest.ETag == "" && tx.memo.level >= TrustLevel
+		if !in.Dirty || !edited && !in.S3.DigestRow {
 			continue
 		}
 		before, err := tx.v.InodeRow(in.Ino)
 		value, rowErr := tx.v.storedXattr(in, object.DigestXattr)
-		if err = cmp.Or(err, rowErr); err == nil && before != nil && before.Mtime != in.Mtime {
-			if d := object.DigestOf(value, &before.Attr); d.ETag != "" {
-				if in.Written != before.Written {
-					d, in.S3.DigestRow, err = object.Digest{}, false, tx.dropDataXattrs(in, grantsXattr)
-				}
-				err = cmp.Or(err, tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr))))
-			}
+		if err = cmp.Or(err, rowErr); err != nil {
+			return err
+		} else if before == nil {
+			continue
+		}
+		switch d := object.DigestOf(value, &before.Attr); {
+		case edited:
+			err = tx.endDigest(in, before, before.Mark(object.DigestXattr))
+		case d.ETag == "" || before.Mtime == in.Mtime:
+		case in.Written != before.Written:
+			err = tx.endDigest(in, before, value)
+		default:
+			err = tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr)))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// endDigest follows the first write to an object, or to a copy of one.
+func (tx *tx) endDigest(in, before *row.Inode, digest string) (err error) {
+	fits := int(in.XattrBytes)+len(object.DigestXattr+editedXattr)+2 <= dfs.XattrMax
+	if in.IsFile() && in.Size == before.Size && fits {
+		err = cmp.Or(tx.putXattr(in, object.DigestXattr, []byte(digest)), tx.putXattr(in, editedXattr, []byte("1")))
+	} else if in.S3.DigestRow {
+		err = tx.putXattr(in, object.DigestXattr, nil)
+	}
+	in.S3.DigestRow = false
+	return cmp.Or(err, tx.dropDataXattrs(in, grantsXattr))
 }
 
 // CheckReplaced refuses the removal of a name unless it is a replaced object that a sticky folder leaves to the user.

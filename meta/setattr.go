@@ -35,7 +35,7 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	if o.Size != nil {
 		// The data of a copy may be uncommitted. But tar gives a new file its attributes before it opens it.
 		if *o.Size == 0 && (in.Size > 0 || in.S3.Digest.ETag != "" || in.S3.DigestRow && in.Mtime != in.Btime) {
-			if err := tx.dropDataXattrs(in, dataXattrs[:]...); err != nil {
+			if err := tx.emptyObject(in); err != nil {
 				return Reply{}, err
 			}
 		}

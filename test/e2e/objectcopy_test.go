@@ -16,8 +16,9 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 	for key, headers := range objects {
 		must(t, client.Put("box/from/"+key, []byte("text"), headers...))
 	}
-	command(t, c.mount(t).dir+"/box", "sh", "-ec", `mkdir cp; cp -a from/z.js cp/bare; cp -a from/. cp
+	command(t, c.mount(t).dir+"/box", "sh", "-ec", `mkdir cp; cp -a from/z.js cp/bare; printf T | dd of=cp/bare conv=notrunc; cp -a from/. cp
 		cp -a from/bare edited; printf T | dd of=edited conv=notrunc; touch -r from/bare edited
+		cp -a edited copied; cp -a from inplace; rsync -aXI --inplace from/ inplace; rsync -aXI --inplace cp/ from
 		rsync -aX from/ rsync; mkdir tar; tar -C from --xattrs -c . | tar -C tar --xattrs -x
 		export RESTIC_PASSWORD=x RESTIC_REPOSITORY="$0"; restic --no-cache init; (cd from; restic --no-cache backup .); restic --no-cache restore latest --target restic`, t.TempDir())
 	head := func(key string) (text string) {
@@ -28,10 +29,12 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 		}
 		return text
 	}
-	if etag := strings.Fields(head("edited"))[0]; strings.HasPrefix(head("from/bare"), etag) {
-		t.Errorf("an edited copy keeps the ETag %s", etag)
+	for _, key := range []string{"edited", "copied"} {
+		if etag := strings.Fields(head(key))[0]; strings.HasPrefix(head("from/bare"), etag) {
+			t.Errorf("%s: other data keeps the ETag %s", key, etag)
+		}
 	}
-	for _, program := range []string{"cp", "rsync", "tar", "restic"} {
+	for _, program := range []string{"cp", "rsync", "inplace", "tar", "restic"} {
 		for key := range objects {
 			if got, want := head(program+"/"+key), head("from/"+key); got != want {
 				t.Errorf("%s: %.9s has %s, want %s", program, key, got, want)
