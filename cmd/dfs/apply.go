@@ -250,8 +250,9 @@ func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where 
 	}
 	a := &applying{cmd: cmd, fs: fs, reported: time.Now()}
 	err = g.AdminStream(cmd.Context(), path, func(ctx context.Context, admin adminpb.AdminClient) error {
+		a.counted, a.safest = map[dfs.Ino]bool{}, map[dfs.Ino]map[dfs.Ino]dfs.Layout{}
 		if a.admin, a.view = admin, (&applyView{Schema: "dfs.policy.apply/v1", Path: path}); where.Type == "folder" {
-			return a.folder(ctx, dfs.Ino(where.Ino))
+			return a.walk(ctx, dfs.Ino(where.Ino), func() { a.view.Folders++ }, a.file)
 		}
 		l, err := g.policyOver(ctx, path, fromRoot)
 		if err != nil {
@@ -272,10 +273,12 @@ type applying struct {
 	admin    adminpb.AdminClient
 	reported time.Time
 	view     *applyView
+	counted  map[dfs.Ino]bool                   // files with several names
+	safest   map[dfs.Ino]map[dfs.Ino]dfs.Layout // by subvolume and file
 }
 
-// folder counts the files below a folder.
-func (a *applying) folder(ctx context.Context, top dfs.Ino) error {
+// walk visits the folders of a tree, and the files with the policies of their folders.
+func (a *applying) walk(ctx context.Context, top dfs.Ino, folder func(), file func(context.Context, dfs.Ino, dfs.Layout) error) error {
 	const page = 512
 	for todo := []dfs.Ino{top}; len(todo) > 0; {
 		ino := todo[len(todo)-1]
@@ -286,7 +289,7 @@ func (a *applying) folder(ctx context.Context, top dfs.Ino) error {
 		} else if err != nil {
 			return err
 		}
-		a.view.Folders++
+		folder()
 		for cookie, end := uint64(0), false; !end; {
 			list, err := a.fs.ReadDir(ctx, dfs.Cred{Checked: true}, ino, cookie, page, false)
 			if errors.Is(err, dfs.ESTALE) {
@@ -300,7 +303,7 @@ func (a *applying) folder(ctx context.Context, top dfs.Ino) error {
 				case dfs.TypeDir:
 					todo = append(todo, e.Ino)
 				case dfs.TypeFile:
-					if err := a.file(ctx, e.Ino, attr.Layout); err != nil {
+					if err := file(ctx, e.Ino, attr.Layout); err != nil {
 						return fmt.Errorf("%s (inode %d): %w", e.Name, e.Ino, err)
 					}
 				}
@@ -324,6 +327,11 @@ func (a *applying) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) err
 	} else if err != nil {
 		return err
 	}
+	if attr.Nlink > 1 && layout.Parity() < attr.Layout.Parity() {
+		if layout, err = a.safestFor(ctx, &attr, layout); err != nil {
+			return err
+		}
+	}
 	differs := attr.Layout != layout
 	// The conversion of a clone moves shared data, and leaves this file's policy as it is.
 	for req, more := (&adminpb.WhereRequest{Ino: uint64(ino), Limit: command.WhereMax}), attr.Alloc > 0; more && !differs; {
@@ -338,8 +346,30 @@ func (a *applying) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) err
 		}
 		more = reply.More && len(reply.Extents) > 0
 	}
-	if differs {
-		a.view.Changed++
+	if differs && !a.counted[ino] {
+		if a.view.Changed++; attr.Nlink > 1 {
+			a.counted[ino] = true
+		}
 	}
 	return nil
+}
+
+// safestFor returns the policy with the most redundancy among the folders of a file, as the job does. No hard link leaves
+// its subvolume.
+func (a *applying) safestFor(ctx context.Context, file *dfs.Attr, own dfs.Layout) (_ dfs.Layout, err error) {
+	safest := a.safest[file.Area]
+	if safest == nil {
+		safest = map[dfs.Ino]dfs.Layout{}
+		a.safest[file.Area] = safest
+		err = a.walk(ctx, cmp.Or(file.Area, dfs.RootIno), func() {}, func(_ context.Context, ino dfs.Ino, l dfs.Layout) error {
+			if l.Parity() > safest[ino].Parity() {
+				safest[ino] = l
+			}
+			return nil
+		})
+	}
+	if l := safest[file.Ino]; l.Parity() > own.Parity() {
+		return l, err
+	}
+	return own, err
 }

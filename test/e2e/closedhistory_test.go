@@ -140,6 +140,7 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 	must(t, client.Put("box/a", []byte("bad")))
 	h.run(0, failsWith("dfs snapshot restore box/a --at s --yes", "s3-f-a")+"dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a; dfs snapshot restore box/a --at s --yes",
 		failsWith("dfs purge -r s3://box/a/ --yes", "final slash")+"dfs purge -r s3://box/a --yes; test ! -e .dfs-snapshots/s/box/a/b")
+	h.run(0, "dfs snapshot create both; rm -r box/a box/.s3-f-a; echo new >box/a; "+failsWith("dfs snapshot restore box/.s3-f-a --at both --yes", "S3 object of this name"))
 }
 
 func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
@@ -169,5 +170,6 @@ func TestTrashRestoreTakesAllVersionsOfAFolder(t *testing.T) {
 
 func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {
 	newHistory(t).run(0, "mkdir d; for db in hot spent; do echo x | tee d/$db-journal d/$db; done; touch -d '1 hour ago' d/hot; rm d/*-journal; rm -r d",
-		"dfs trash restore d 2>said; grep 'look like.*spent-journal' said; test ! -e d/spent-journal; cat d/spent d/hot d/hot-journal")
+		"dfs trash restore d 2>said; grep 'look like.*spent-journal' said; test ! -e d/spent-journal; cat d/spent d/hot d/hot-journal",
+		"mkdir e; echo 1 | tee e/f e/f.lock; rm e/*; echo 2 | tee e/f e/f.lock; rm -r e; dfs trash restore e; grep 2 e/f")
 }

@@ -162,7 +162,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			newest[e.name] = e
 		} else if e.isDir() && u.wide {
 			older[e.name] = append(older[e.name], e)
-		} else if born := time.Unix(0, later.BornNanos); !later.isDir() && born.After(e.at) && later.at.Sub(born) < removalGap {
+		} else if born := time.Unix(0, later.BornNanos); later.mayBeTemporary() && born.After(e.at) && later.at.Sub(born) < removalGap {
 			later.temporary = true // it comes and goes
 		}
 	}
@@ -424,7 +424,7 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 		if e.chosen && (e.obstacle != "" || e.closed) {
 			u.leave(cmp.Or(e.obstacle, ofOthers), path)
 		}
-		if e.temporary && !e.chosen && e.inTree {
+		if e.temporary && !e.chosen {
 			u.skipped.Add(path)
 		}
 		if e.chosen = e.chosen && e.obstacle == ""; e.chosen {

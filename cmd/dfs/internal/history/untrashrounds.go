@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"dfs/internal/machine"
@@ -55,4 +56,16 @@ func isSpentJournal(e *removed, folder, trash string, newest map[string]*removed
 		}
 	}
 	return false
+}
+
+var (
+	journalName = regexp.MustCompile(`[-.](journal|wal|shm)$`)
+	lockName    = regexp.MustCompile(`(?i)(^|[^a-z])(lock|lockfile|lck|pid)([^a-z.]*$|\..*#$)`)
+)
+
+// mayBeTemporary reports whether an entry looks like a journal or a lock. Times alone cannot tell those from a file that
+// git, tar or a linker has just written anew.
+func (e *removed) mayBeTemporary() bool {
+	const lockBytes = 128 // enough to name a holder. Package managers call their lists of versions locks too
+	return !e.isDir() && (journalName.MatchString(e.name) || e.Size <= lockBytes && lockName.MatchString(e.name))
 }
