@@ -212,7 +212,7 @@ func (tx *tx) mayCross(one, other dfs.Ino, folders ...*row.Inode) error {
 		}
 		top, all := &row.Inode{Attr: dfs.Attr{Ino: inner}}, true
 		for _, dir := range folders {
-			above, err := tx.isAbove(top, dir)
+			above, err := tx.v.isAbove(top, dir)
 			if err != nil {
 				return err
 			}
@@ -342,8 +342,19 @@ func (v View) EachPackedOf(file, folder dfs.Ino, fn func(dfs.FileExtent) error) 
 // walkArea calls fn for each name in an area, until it returns false. A folder comes before what it contains. The walk
 // leaves out what areas within this one contain.
 func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) (more bool, err error)) error {
-	more := true
-	for todo := []dfs.Ino{folder}; len(todo) > 0 && more; {
+	todo := []dfs.Ino{folder}
+	removals, err := v.Removals()
+	if err != nil {
+		return err
+	}
+	for _, j := range removals { // their rests come back
+		if top, err := v.InodeRow(j.Top); err != nil {
+			return err
+		} else if top != nil && top.Area == folder && top.Ino != folder {
+			todo = append(todo, top.Ino)
+		}
+	}
+	for more := true; len(todo) > 0 && more; {
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		err := v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {

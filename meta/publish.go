@@ -210,8 +210,13 @@ func (o *Publish) file(tx *tx, dir *row.Inode) (in *row.Inode, err error) {
 		in, err = tx.newInode(o.Ino, dfs.TypeFile), cmp.Or(tx.checkIno(o.Ino), tx.checkLayout(o.Layout, dir))
 		in.Layout, in.Area = o.Layout, o.Area
 	}
-	// A part has the policy of its object. A draft keeps that of its beginning, as an open file does.
-	if err == nil && (in.Area != dir.Area || in.Layout != dir.Layout && !o.Drafted && !o.Uploads) {
+	if err != nil {
+		return nil, err
+	}
+	// A part has the policy of its object. A draft keeps that of its beginning, as an open file does, unless that is less
+	// safe: a conversion cannot wait for a draft whose folder was replaced.
+	keeps := o.Uploads || o.Drafted && (tx.memo.level < TrustLevel || in.Layout.Parity() >= dir.Layout.Parity())
+	if in.Area != dir.Area || in.Layout != dir.Layout && !keeps {
 		err = object.Foreign
 	}
 	return in, err

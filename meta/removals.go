@@ -4,33 +4,39 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/row"
 )
 
-// No walk finds the tree of a removal, but its trash and its rest come back at the end. So until then its folder stays,
-// at least in the trash, and purges, conversions and new borders wait.
+// No walk finds the tree of a job, but a clone gets its name at the end, and a removal gives back its trash and its rest.
+// So until then the folder of a removal stays, at least in the trash, and work that covers the folder waits.
+
+// RunningTreeJobs lists the clones and removals that have not ended.
+func (v View) RunningTreeJobs() ([]*TreeJob, error) {
+	list, err := v.TreeJobs()
+	return slices.DeleteFunc(list, func(j *TreeJob) bool { return j.State.Ended() }), err
+}
 
 // Removals lists the removals that have not ended.
 func (v View) Removals() ([]*TreeJob, error) {
-	list, err := v.TreeJobs()
-	return slices.DeleteFunc(list, func(j *TreeJob) bool { return j.Kind != JobRemove || j.State.Ended() }), err
+	list, err := v.RunningTreeJobs()
+	return slices.DeleteFunc(list, func(j *TreeJob) bool { return j.Kind != JobRemove }), err
 }
 
-// RemovesBelow reports whether a removal runs in a folder, at any depth.
-func (v View) RemovesBelow(folder dfs.Ino) (bool, error) {
-	list, err := v.Removals()
+// JobBelow returns a job of some kinds that runs in a folder, at any depth; nil if there is none.
+func (v View) JobBelow(folder dfs.Ino, kinds ...JobKind) (*TreeJob, error) {
+	list, err := v.RunningTreeJobs()
 	for _, j := range list {
-		for at, depth := j.Folder, 0; err == nil && at != dfs.RootIno && depth < DepthMax; depth++ {
-			if at == folder {
-				return true, nil
+		if err != nil || !slices.Contains(kinds, j.Kind) {
+			continue
+		}
+		var dir *row.Inode
+		if dir, err = v.InodeRow(j.Folder); dir != nil {
+			if below, err := v.isAbove(&row.Inode{Attr: dfs.Attr{Ino: folder}}, dir); below || err != nil {
+				return j, err
 			}
-			in, failure := v.InodeRow(at)
-			if err = failure; in == nil {
-				break
-			}
-			at = in.Parent
 		}
 	}
-	return false, err
+	return nil, err
 }
 
 // holdsTrash reports whether the trash of a folder has entries, or may get one from a removal.

@@ -117,12 +117,12 @@ func (r *renaming) ancestry() error {
 		return nil
 	}
 	if r.source.IsDir() {
-		if above, err := r.tx.isAbove(r.source, r.to); err != nil || above {
+		if above, err := r.tx.v.isAbove(r.source, r.to); err != nil || above {
 			return orVerdict(err, dfs.EINVAL)
 		}
 	}
 	if r.target != nil && r.target.IsDir() {
-		if above, err := r.tx.isAbove(r.target, r.from); err != nil || above {
+		if above, err := r.tx.v.isAbove(r.target, r.from); err != nil || above {
 			if r.Flags&dfs.RenameExchange != 0 {
 				return orVerdict(err, dfs.EINVAL)
 			}
@@ -140,7 +140,7 @@ func orVerdict(err error, verdict dfs.Errno) error {
 }
 
 // isAbove reports whether dir is top, or below it.
-func (tx *tx) isAbove(top, dir *row.Inode) (bool, error) {
+func (v View) isAbove(top, dir *row.Inode) (bool, error) {
 	// The inodes on the way do not change, so they are not kept.
 	at, up := dir.Ino, dir.Parent
 	for range DepthMax {
@@ -150,7 +150,7 @@ func (tx *tx) isAbove(top, dir *row.Inode) (bool, error) {
 		case at == up || at == dfs.RootIno:
 			return false, nil
 		}
-		in, err := tx.v.InodeRow(up)
+		in, err := v.InodeRow(up)
 		if err != nil {
 			return false, err
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dfs"
+	"dfs/internal/access"
 	. "dfs/meta"
 	"dfs/meta/query"
 	"dfs/meta/row"
@@ -242,6 +243,31 @@ func TestCloneThatIsCancelledAtItsEndGetsNoName(t *testing.T) {
 	}
 	if _, err := x.clone(dfs.Cred{}, top, dfs.RootIno, "copy", -1); err == nil || x.at("").Size != 1 {
 		t.Errorf("%v, and the root has %d names", err, x.at("").Size)
+	}
+}
+
+func TestCloneEntersNoFolderThatHasBecomeImmutable(t *testing.T) {
+	x := newTrees(t, 1)
+	x.own(&SetLevel{Level: TrustLevel})
+	source, target := x.make(dfs.RootIno, "f", dfs.TypeFile, 0, 0), x.make(dfs.RootIno, "target", dfs.TypeDir, 0, 0)
+	x.between = func() { x.do(&SetXattr{Ino: target, Name: access.ProtectionsXattr, Value: []byte{dfs.FlagImmutable}}) }
+	if _, err := x.clone(dfs.Cred{}, source, target, "copy", -1); err != dfs.EPERM || x.at("target").Size != 0 {
+		t.Errorf("%v, and the folder has %d names", err, x.at("target").Size)
+	}
+}
+
+func TestNewBorderCoversATreeWhoseRemovalBeginsMeanwhile(t *testing.T) {
+	x := newTrees(t, 1)
+	home := x.make(dfs.RootIno, "home", dfs.TypeDir, 0, 0)
+	top := x.make(home, "top", dfs.TypeDir, 0, 0)
+	x.make(top, "f", dfs.TypeFile, 0, 0)
+	x.own(&PutArea{Ino: home, Entries: []Entrance{{Folder: home, Name: "top", Ino: top}}})
+	id := x.start(dfs.Cred{}, StartTreeJob{Kind: JobRemove, Folder: home, Name: "top"}).Token
+	rest, err := x.view().Unnumbered(home, 10)
+	x.own(&PutArea{Ino: home, Entries: rest, Done: true})
+	x.own(&EndTreeJob{Job: id, Top: top, Folder: home, Name: "top", Error: "rest"})
+	if area := x.at("home/top/f").Area; err != nil || area != home {
+		t.Errorf("the file is back in area %d: %v", area, err)
 	}
 }
 

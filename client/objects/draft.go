@@ -128,8 +128,34 @@ func (d *Draft) Share(ctx context.Context, sources ...Source) error {
 	return nil
 }
 
-// Publish gives the draft its key.
+// Publish gives the draft its key. It copies the bytes if the key has got another area or a safer policy meanwhile.
 func (d *Draft) Publish(ctx context.Context, digest object.Digest) (*Object, error) {
+	o, err := d.publish(ctx, digest)
+	for try := 1; try < movedTries && errors.Is(err, object.Foreign); try++ {
+		o, err = d.publishCopy(ctx, digest)
+	}
+	return o, err
+}
+
+func (d *Draft) publishCopy(ctx context.Context, digest object.Digest) (*Object, error) {
+	attr, err := d.bucket.store.fs.GetAttr(ctx, d.ino)
+	if err != nil {
+		return nil, err
+	}
+	t := *d.target
+	t.Size, t.Joins = d.size, false
+	next, err := d.bucket.Draft(ctx, &t)
+	if err != nil {
+		return nil, err
+	}
+	defer next.Close()
+	if err := next.appendObject(ctx, &Object{Attr: attr}, 0, d.size); err != nil {
+		return nil, err
+	}
+	return next.publish(ctx, digest)
+}
+
+func (d *Draft) publish(ctx context.Context, digest object.Digest) (*Object, error) {
 	change := d.bucket.publishing(d.target, digest)
 	change.Ino, change.Drafted = uint64(d.ino), true
 	return d.bucket.store.publish(ctx, d.sender.session, change)
@@ -160,13 +186,17 @@ func (b Bucket) Join(ctx context.Context, t Target, digest object.Digest, source
 
 func (d *Draft) copy(ctx context.Context, sources ...Source) error {
 	for _, x := range sources {
-		r, err := d.bucket.store.Open(ctx, &Object{Attr: dfs.Attr{Ino: x.Ino, Written: x.Written}}, x.Off, x.Len)
-		if err != nil {
-			return err
-		}
-		if err := cmp.Or(d.Append(ctx, r, x.Len), r.Close()); err != nil {
+		if err := d.appendObject(ctx, &Object{Attr: dfs.Attr{Ino: x.Ino, Written: x.Written}}, x.Off, x.Len); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (d *Draft) appendObject(ctx context.Context, o *Object, off, n int64) error {
+	r, err := d.bucket.store.Open(ctx, o, off, n)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(d.Append(ctx, r, n), r.Close())
 }

@@ -42,6 +42,7 @@ const movedTries = 32
 
 // Store is the objects of a cluster. It is safe for concurrent use.
 type Store struct {
+	fs       *client.FS
 	link     client.Gateway
 	cluster  func() *dfs.ClusterMap
 	activity *activity.Recorder
@@ -57,7 +58,7 @@ type Store struct {
 
 // Start begins to use a client, right after its Dial. Close the store before the client.
 func Start(fs *client.FS) *Store {
-	s := &Store{link: fs.Gateway(), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
+	s := &Store{fs: fs, link: fs.Gateway(), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
 	s.app = s.link.StartAppender(s.commit)
 	s.convoys.push = s.app.Push
 	return s

@@ -75,20 +75,21 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 			k.kick.Wake()
 		}
 	}()
-	ending, removes := false, false
+	var ending bool
+	var removal *meta.TreeJob
 	err = k.group.Read(ctx, func(v meta.View) (err error) {
 		if ending, err = v.Ending(folder); err == nil {
 			was, numbered, err = v.Area(folder)
 		}
-		if err == nil && !was {
-			removes, err = v.RemovesBelow(folder)
+		if err == nil && !was && folder != dfs.RootIno {
+			removal, err = v.JobBelow(folder, meta.JobRemove)
 		}
 		return err
 	})
 	if err == nil && numbered {
 		numbered, err = k.confirm(ctx, folder)
 	}
-	if err != nil || was || ending || removes {
+	if err != nil || was || ending || removal != nil {
 		return true, numbered, err
 	}
 	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
@@ -197,6 +198,9 @@ func (k *Keeper) numberAreas() {
 // numberArea numbers what an area contains, until nothing is left that programs have moved meanwhile. Then it rewrites
 // what shares records with files outside.
 func (k *Keeper) numberArea(folder dfs.Ino) error {
+	if k.node.Level() >= meta.TrustLevel { // an earlier leader may have begun it
+		k.unconfirmed.Store(folder, true)
+	}
 	for {
 		var found []meta.Entrance
 		err := k.node.Frozen(func(v meta.View) (err error) {

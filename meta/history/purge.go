@@ -6,13 +6,11 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
@@ -26,11 +24,16 @@ const purgeBatch = 32
 
 // Purge removes the files that were at a path from all snapshots and the trash.
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
-	const removalsMax = 8 // that it waits for, one after the other
-	return k.purgeAfter(ctx, req, removalsMax)
+	var reply *adminpb.PurgeReply
+	err := k.afterJobs(ctx, func() (job *meta.TreeJob, err error) {
+		reply, job, err = k.tryPurge(ctx, req)
+		return job, err
+	})
+	return reply, err
 }
 
-func (k *Keeper) purgeAfter(ctx context.Context, req *adminpb.PurgeRequest, removals int) (*adminpb.PurgeReply, error) {
+// tryPurge purges, unless it returns a job that is in the way.
+func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, *meta.TreeJob, error) {
 	late := k.term.Flush(ctx) // a mount may just have removed the file
 	var copies purge.Copies
 	var notes []string
@@ -55,20 +58,14 @@ func (k *Keeper) purgeAfter(ctx context.Context, req *adminpb.PurgeRequest, remo
 		}
 		return err
 	})
-	if err == nil && copies.Removal != 0 {
-		if removals == 0 || !k.awaitRemoval(ctx, copies.Removal) {
-			return nil, status.Errorf(codes.FailedPrecondition, "the job remove:%d is still removing files of this path. Nothing was purged: run this again when 'dfs jobs list' shows its end", copies.Removal)
-		}
-		return k.purgeAfter(ctx, req, removals-1)
-	}
-	if err == nil && refusal != nil {
-		return nil, refusal
+	if err == nil && (copies.Removal != nil || refusal != nil) {
+		return nil, copies.Removal, refusal
 	}
 	if copies.Folders && !req.Recursive {
 		notes = append(notes, "the path was a folder too, whose files stay unless you add --recursive")
 	}
 	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
-		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
+		return nil, nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
 	}
 	if err == nil && !req.DryRun {
 		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
@@ -76,22 +73,9 @@ func (k *Keeper) purgeAfter(ctx context.Context, req *adminpb.PurgeRequest, remo
 		}
 	}
 	if err == nil && late != "" && (!req.DryRun || len(copies.Inodes) == 0) { // what was found is purged all the same
-		return nil, errLate(late)
+		return nil, nil, errLate(late)
 	}
-	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
-}
-
-// awaitRemoval reports whether a job ends within a few seconds, as that of a small tree does.
-func (k *Keeper) awaitRemoval(ctx context.Context, id uint64) (ended bool) {
-	const patience, pause = 5 * time.Second, 100 * time.Millisecond
-	for end := time.Now().Add(patience); !ended && time.Now().Before(end) && wait.For(ctx, pause); {
-		_ = k.node.LocalRead(func(v meta.View) error { // after an error, it has not ended
-			j, err := v.TreeJob(id)
-			ended = err == nil && j.State.Ended()
-			return err
-		})
-	}
-	return ended
+	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, nil, duty.RefusedFor(err)
 }
 
 // straysText warns of files that have lived on elsewhere.

@@ -48,6 +48,7 @@ type recovery struct {
 	heirs    map[dfs.Ino]dfs.Ino // the new areas for old ones
 	reported time.Time
 	at       position
+	resumed  bool // an earlier attempt has changed a part
 }
 
 // position is the folder that a recovery works in, and the path at which it has found it.
@@ -91,7 +92,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 		defer done()
 		err = plan.refuseReaders(req)
 	}
-	if err != nil && begun.Revision == 0 { // else it was allowed, and has changed a part
+	if r.resumed = begun.Revision != 0; err != nil && !r.resumed { // else it was allowed, and has changed a part
 		return duty.RefusedFor(err)
 	}
 	if err = k.noteRestore(ctx, j.key, req); err == nil {
@@ -376,6 +377,9 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 			}
 		}
 		if p.old.IsDir() && p.now.IsDir() || p.same && (linked == 0 || linked == p.now.Ino) {
+			if r.resumed && !p.old.IsDir() && p.now.Ino != p.old.Ino {
+				r.noteArea(p)
+			}
 			if r.progress.Unchanged++; !p.old.IsDir() && p.old.Nlink > 1 {
 				r.links[p.old.Ino] = p.now.Ino
 			}
@@ -505,12 +509,7 @@ func (r *recovery) finish(p *namePair, reply meta.Reply) error {
 	if !p.old.IsDir() && p.old.Nlink > 1 {
 		r.links[p.old.Ino] = p.now.Ino
 	}
-	if p.old.Area == p.old.Ino && p.now.Area == p.now.Ino {
-		r.heirs[p.old.Area] = p.now.Area
-	}
-	if p.now.Area != p.old.Area && p.now.Area != r.heirs[p.old.Area] && p.now.Area != 0 && p.old.Alloc > 0 {
-		r.packed[p.now.Area] = true
-	}
+	r.noteArea(p)
 	for reply.More {
 		replies, err := r.change(&meta.Recover{From: p.old.Ino.In(r.snapshot.Slot()), Into: p.now.Ino})
 		if err != nil {
@@ -519,6 +518,16 @@ func (r *recovery) finish(p *namePair, reply meta.Reply) error {
 		reply = replies[0]
 	}
 	return nil
+}
+
+// noteArea notes a copy that is in another area than its original.
+func (r *recovery) noteArea(p *namePair) {
+	if p.old.Area == p.old.Ino && p.now.Area == p.now.Ino {
+		r.heirs[p.old.Area] = p.now.Area
+	}
+	if p.now.Area != p.old.Area && p.now.Area != r.heirs[p.old.Area] && p.now.Area != 0 && p.old.Alloc > 0 {
+		r.packed[p.now.Area] = true
+	}
 }
 
 // change fails if the state refuses one of the changes. A name that is gone already is no error.

@@ -35,12 +35,14 @@ var errCancelled = status.Error(codes.FailedPrecondition, "the job was cancelled
 
 // restores has the jobs of a term, by a hash of their requests. So a repeated request finds its job.
 type restores struct {
-	mu   sync.Mutex
-	jobs map[uint64]*restoreJob
+	mu      sync.Mutex
+	jobs    map[uint64]*restoreJob
+	started uint64
 }
 
 type restoreJob struct {
 	key    uint64
+	number uint64 // in the order of their start
 	req    *adminpb.RestoreRequest
 	cancel context.CancelCauseFunc
 	done   chan struct{}
@@ -53,11 +55,15 @@ type restoreJob struct {
 
 func (j *restoreJob) id() string { return fmt.Sprintf("restore:%x", j.key) }
 
+func restoreKey(snapshot uint64, target *adminpb.Target) uint64 {
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%d %d %q", snapshot, target.GetFolder(), target.GetPath())
+	return h.Sum64()
+}
+
 // Restore makes a path as it was in a snapshot, and reports the progress. The job goes on if the caller leaves.
 func (k *Keeper) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%d %d %q", req.From, req.Target.GetFolder(), req.Target.GetPath())
-	j := k.startRestore(h.Sum64(), req)
+	j := k.startRestore(restoreKey(req.From, req.Target), req)
 	if j == nil {
 		return status.Errorf(codes.FailedPrecondition, "%d restores are running: see 'dfs jobs list'", restoresMax)
 	}
@@ -90,7 +96,8 @@ func (k *Keeper) startRestore(key uint64, req *adminpb.RestoreRequest) *restoreJ
 		return j
 	}
 	ctx, cancel := context.WithCancelCause(k.ctx)
-	j := &restoreJob{key: key, req: req, cancel: cancel, done: make(chan struct{}), progress: &adminpb.RestoreReply{}}
+	r.started++
+	j := &restoreJob{key: key, number: r.started, req: req, cancel: cancel, done: make(chan struct{}), progress: &adminpb.RestoreReply{}}
 	r.jobs[key] = j
 	k.restoring.Add(1)
 	go func() { // it ends with the term

@@ -102,11 +102,10 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		other[u.Path] = !u.Same
 	}
 	then, target := v.At(snapshot), place.Path()
-	within := func(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }
 	// cred is nil for a bucket, whose policy can let anybody in.
 	add := func(kind, name string, root []byte, made int64, cred *dfs.Cred) {
 		at := path.Clean("/" + string(root))
-		if !within(at, target) && !within(target, at) {
+		if !liesIn(at, target) && !liesIn(target, at) {
 			return
 		}
 		if source := sourceFor(v, snapshot, place, at); source != 0 && then.LayWithin(source, at) != nil {
@@ -141,6 +140,9 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 
 // planRestore plans a restore, and reserves what it adds to quotas until done. It refuses a restore that does not fit.
 func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *adminpb.Target) (plan restorePlan, done func(), err error) {
+	if err := k.awaitTarget(ctx, snapshot, target); err != nil {
+		return plan, nil, err
+	}
 	var refusal error
 	err = k.group.ReadLong(ctx, func(v meta.View) error {
 		place, err := PlaceOf(v, target)

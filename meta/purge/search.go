@@ -26,7 +26,7 @@ type Copies struct {
 	Snapshots map[uint64]bool // that have one of them
 	Trashed   int             // files in the trash
 	Folders   bool            // the path was a folder too
-	Removal   uint64          // a job that holds a tree on the way, so the rest is not valid; 0: none
+	Removal   *meta.TreeJob   // a job that holds a tree on the way, so the rest is not valid; nil: none
 	Strays    []Stray         // among the inodes
 }
 
@@ -74,7 +74,7 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 	if err == nil {
 		c.Removal, err = s.removal()
 	}
-	if err != nil || c.Removal != 0 {
+	if err != nil || c.Removal != nil {
 		return c, err
 	}
 	c = Copies{Snapshots: map[uint64]bool{}, Folders: s.folders}
@@ -100,17 +100,17 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 	return c, err
 }
 
-// removal returns a running removal of a name that the search has looked for; 0 if there is none.
-func (s *search) removal() (uint64, error) {
+// removal returns a running removal of a name that the search has looked for; nil if there is none.
+func (s *search) removal() (*meta.TreeJob, error) {
 	list, err := s.v.Removals()
 	for _, j := range list {
 		for at := range s.until {
 			if first, _, _ := strings.Cut(at.rest, "/"); at.folder == j.Folder && (first == "" || first == j.Name) {
-				return j.ID, err
+				return j, err
 			}
 		}
 	}
-	return 0, err
+	return nil, err
 }
 
 // WasBelow reports whether a snapshot is of a folder that lay at or below a target then.

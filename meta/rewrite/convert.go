@@ -159,7 +159,7 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
 		if err == nil && dir {
-			if _, waits := awaiting[ino]; waits && !c.isSkipped(ino) {
+			if awaiting[ino] && !c.isSkipped(ino) {
 				folders = append(folders, ino)
 			}
 			return c.checkFolder(v, &attr)
@@ -241,14 +241,12 @@ func (c *conversion) again(ctx context.Context) error {
 	for n := 0; ; n++ {
 		var found []member
 		var folders []dfs.Ino
-		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
-			if c.now().Layout == 0 {
-				if found, err = c.misplaced(ctx, v); err == nil && c.relinked.Swap(false) {
-					c.searching.Lock()
-					c.safest = nil
-					c.searching.Unlock()
-					found, err = c.misplaced(ctx, v)
-				}
+		late, err := c.settled(ctx, func(v meta.View) (err error) {
+			if found, err = c.misplaced(ctx, v); err == nil && c.relinked.Swap(false) {
+				c.searching.Lock()
+				c.safest = nil
+				c.searching.Unlock()
+				found, err = c.misplaced(ctx, v)
 			}
 			if err == nil && len(found) == 0 {
 				found, folders, err = c.unconverted(ctx, v)
@@ -259,6 +257,9 @@ func (c *conversion) again(ctx context.Context) error {
 		case err != nil:
 			return err
 		case len(found)+len(folders) == 0:
+			if late != "" {
+				c.skip(c.now().Ino, fmt.Errorf("mounts have not written back their changes, which may have the old policy: %s", late))
+			}
 			return nil
 		case n == convertAgain:
 			for _, m := range found {
@@ -285,14 +286,21 @@ func (c *conversion) again(ctx context.Context) error {
 }
 
 // misplaced lists the files that are not stored as their folder says, except those that could not be converted. A
-// file with names in several folders is in place when it is as one of them says.
+// file with names in several folders is in place when it is as one of the safest says.
 func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member, err error) {
 	c.mu.Lock()
 	over := maps.Clone(c.over)
 	places := []meta.Place{{Ino: c.job.Ino}}
 	c.mu.Unlock()
 	read := func(fn func(v meta.View) error) error { return fn(v) }
-	linked := map[dfs.Ino]bool{} // files with several names that are as one of their folders says
+	if job := c.now(); job.Layout != 0 {
+		layout, k, err := c.target(ctx, read, member{job.Ino, job.Layout})
+		if err != nil || k.as || over[job.Ino] {
+			return nil, err
+		}
+		return []member{{job.Ino, layout}}, nil
+	}
+	linked := map[dfs.Ino]dfs.Layout{} // files with several names that are as one of their folders says
 	for ctx.Err() == nil {
 		p, err := nextPart(read, places)
 		if err != nil {
@@ -307,14 +315,14 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 			case err != nil:
 				return nil, err
 			case k.as && k.links > 1:
-				linked[m.ino] = true
+				linked[m.ino] = layout
 			case !k.as && !over[m.ino]:
 				found = append(found, m)
 			}
 		}
 		places = p.rest
 	}
-	return slices.DeleteFunc(found, func(m member) bool { return linked[m.ino] }), ctx.Err()
+	return slices.DeleteFunc(found, func(m member) bool { return linked[m.ino] != 0 && linked[m.ino].Parity() >= m.layout.Parity() }), ctx.Err()
 }
 
 // count returns the number of bytes to convert.

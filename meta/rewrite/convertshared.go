@@ -104,13 +104,7 @@ func addSharer(v meta.View, m member, files map[dfs.Ino]sharer) error {
 func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer, chunks []dfs.ChunkID, err error) {
 	files, known := map[dfs.Ino]sharer{}, sharedChunks{}
 	err = c.jobs.group.Node().Frozen(func(v meta.View) error {
-		var err error
-		found := []member{{c.now().Ino, c.now().Layout}}
-		if found[0].layout == 0 {
-			found, err = c.misplaced(ctx, v)
-		} else {
-			found[0].layout, _, err = c.target(ctx, func(fn func(meta.View) error) error { return fn(v) }, found[0])
-		}
+		found, err := c.misplaced(ctx, v)
 		for i := 0; i < len(found) && err == nil; i++ {
 			m, shares := found[i], false
 			err = v.EachExtentOf(m.ino, func(e dfs.Extent) error {

@@ -45,10 +45,12 @@ var errJobChanged = errors.New("the job was changed meanwhile")
 
 // Jobs is the job that the leader runs. Jobs run one after the other.
 type Jobs struct {
-	term  *group.Term
+	term  *duty.Term
 	group *group.Group
 	open  OpenMover
 	kick  wait.Kick // wakes Run
+
+	restoring func(v meta.View, path string) bool
 
 	mu      sync.Mutex
 	id      uint64 // of the running job; 0: none
@@ -60,9 +62,9 @@ type Jobs struct {
 	of      uint64 // the job that trouble is about
 }
 
-// NewJobs returns the runner of a term.
-func NewJobs(t *group.Term, open OpenMover) *Jobs {
-	return &Jobs{term: t, group: t.Group(), open: open, kick: wait.NewKick()}
+// NewJobs returns the runner of a term. restoring reports whether a restore may still bring files to a path.
+func NewJobs(t *duty.Term, open OpenMover, restoring func(meta.View, string) bool) *Jobs {
+	return &Jobs{term: t, group: t.Group(), open: open, restoring: restoring, kick: wait.NewKick()}
 }
 
 // Wake says that there is a new job.

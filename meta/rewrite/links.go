@@ -17,7 +17,7 @@ func (c *conversion) target(ctx context.Context, read reading, m member) (dfs.La
 	}
 	safest, err := c.safestLayouts(ctx, read)
 	l := safest[m.ino].layout
-	if k.links > safest[m.ino].names { // it has got a name since the search, and waits for the next one
+	if k.links > safest[m.ino].names { // the search has missed a new or moved name, so it waits for the next one
 		l = k.layout
 		c.relinked.Store(true)
 	}
@@ -43,7 +43,18 @@ func (c *conversion) safestLayouts(ctx context.Context, read reading) (map[dfs.I
 		return c.safest, nil
 	}
 	found := map[dfs.Ino]linkedFile{}
-	for places := []meta.Place{{Ino: dfs.RootIno}}; ctx.Err() == nil; {
+	places := []meta.Place{{Ino: dfs.RootIno}}
+	err := read(func(v meta.View) error {
+		removals, err := v.Removals()
+		for _, j := range removals { // their names may come back
+			places = append(places, meta.Place{Ino: j.Top})
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for ctx.Err() == nil {
 		p, err := nextPart(read, places)
 		if err != nil {
 			return nil, err
@@ -56,8 +67,11 @@ func (c *conversion) safestLayouts(ctx context.Context, read reading) (map[dfs.I
 			for _, m := range p.files {
 				if attr, err := v.GetAttr(m.ino); meta.FailureOf(err) != nil {
 					return err
-				} else if f, met := found[m.ino]; attr.Nlink > 1 && (!met || m.layout.Parity() > f.layout.Parity()) {
-					found[m.ino] = linkedFile{m.layout, attr.Nlink}
+				} else if f := found[m.ino]; attr.Nlink > 1 {
+					if f.names++; f.names == 1 || m.layout.Parity() > f.layout.Parity() {
+						f.layout = m.layout
+					}
+					found[m.ino] = f
 				}
 			}
 			return nil

@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -19,17 +20,46 @@ const namelessPatience = time.Minute
 
 var errNameless = errors.New("an S3 upload or O_TMPFILE file in this folder has begun with the old policy, and has no name yet: run the conversion again when it has ended")
 
-// awaitingNames returns the folders with such files that have another policy than they. A removal may bring files
-// back to its folder, so that counts too, with the value true.
+// busy reports whether a clone, removal or restore may still put files into the folder of the job.
+func (c *conversion) busy(v meta.View) (bool, error) {
+	job := c.now()
+	if job.Layout != 0 {
+		return false, nil
+	}
+	if other, err := v.JobBelow(job.Ino, meta.JobClone, meta.JobRemove); other != nil || err != nil {
+		return true, err
+	}
+	path, err := v.Path(job.Ino)
+	return err == nil && c.jobs.restoring(v, path), meta.FailureOf(err)
+}
+
+// settled calls look with a state that has the files of other jobs, which always end, and the unsent changes of mounts.
+// It names the mounts that have not sent theirs.
+func (c *conversion) settled(ctx context.Context, look func(meta.View) error) (late string, err error) {
+	if err := c.jobs.term.Leases.Ready(ctx); err != nil {
+		return "", err
+	}
+	late = c.jobs.term.Flush(ctx)
+	for end := time.Now().Add(namelessPatience); late != "" && time.Now().Before(end) && wait.For(ctx, jobsRetry); {
+		late = c.jobs.term.Flush(ctx) // the session of a dead mount ends meanwhile
+	}
+	for {
+		var busy bool
+		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
+			if busy, err = c.busy(v); busy || err != nil {
+				return err
+			}
+			return look(v)
+		})
+		if err != nil || !busy || !wait.For(ctx, jobsRetry) {
+			return late, cmp.Or(err, ctx.Err())
+		}
+	}
+}
+
+// awaitingNames returns the folders with nameless files that have another policy than they.
 func awaitingNames(v meta.View) (map[dfs.Ino]bool, error) {
 	folders := map[dfs.Ino]bool{}
-	removals, err := v.Removals()
-	if err != nil {
-		return nil, err
-	}
-	for _, j := range removals {
-		folders[j.Folder] = true
-	}
 	for after := dfs.Ino(0); ; {
 		page, err := v.Orphans(after, convertPage)
 		if err != nil || len(page) == 0 {
@@ -45,8 +75,8 @@ func awaitingNames(v meta.View) (map[dfs.Ino]bool, error) {
 				return nil, err
 			}
 			// The completion of a multipart upload copies parts that have another policy.
-			if folder != nil && folder.Layout != in.Layout && !folder.S3.Uploads && !folders[folder.Ino] {
-				folders[folder.Ino] = false
+			if folder != nil && folder.Layout != in.Layout && !folder.S3.Uploads {
+				folders[folder.Ino] = true
 			}
 		}
 	}
@@ -57,13 +87,7 @@ func (c *conversion) awaitNames(ctx context.Context, folders []dfs.Ino) error {
 	for end := time.Now().Add(namelessPatience); len(folders) > 0 && time.Now().Before(end) && wait.For(ctx, jobsRetry); {
 		err := c.jobs.group.Node().Frozen(func(v meta.View) error {
 			still, err := awaitingNames(v)
-			folders = slices.DeleteFunc(folders, func(folder dfs.Ino) bool {
-				removes, waits := still[folder]
-				if removes { // a job always ends
-					end = time.Now().Add(namelessPatience)
-				}
-				return !waits
-			})
+			folders = slices.DeleteFunc(folders, func(folder dfs.Ino) bool { return !still[folder] })
 			return err
 		})
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/files"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -190,6 +191,15 @@ func TestFullServersCostNoWriteThatNobodyNeeds(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		b.contents(f.Ino(), data)
+
+		for _, s := range c.chunks {
+			c.leave(s, 0)
+		}
+		time.Sleep(10 * time.Second)
+		a.file(dir, "new")
+		list, err := files.As(t.Context(), b.fs, root).ReadDir("dir")
+		b.ok("a Go program's listing", err)
+		is(b, "its names", len(list), 3)
 	})
 }
 

@@ -200,6 +200,9 @@ func TestNoRestoreOrPurgeOverlooksALateMount(t *testing.T) {
 		u.mentions(fmt.Sprint(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
 			return errorOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: target}))
 		})), "not written back")
+		job := c.startJob("/")
+		time.Sleep(5 * time.Second)
+		c.jobIs(job, "runs")
 	})
 }
 

@@ -1,0 +1,104 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// A purge or restore cannot be whole while another job may still put files at its path.
+
+// afterJobs calls try until it returns no job. It waits a few seconds for each, in which that of a small tree ends.
+func (k *Keeper) afterJobs(ctx context.Context, try func() (*meta.TreeJob, error)) error {
+	const jobsMax = 8
+	for n := 0; ; n++ {
+		j, err := try()
+		if err != nil || j == nil {
+			return err
+		}
+		if n < jobsMax && k.awaitJob(ctx, j.ID) {
+			continue
+		}
+		kind, does := "remove", "removing files of"
+		if j.Kind == meta.JobClone {
+			kind, does = "clone", "copying files to"
+		}
+		return status.Errorf(codes.FailedPrecondition, "the job %s:%d is still %s this path. %s", kind, j.ID, does, afterItsEnd)
+	}
+}
+
+const afterItsEnd = "Nothing was changed: cancel that job, or wait until 'dfs jobs list' shows its end, and run this again"
+
+func (k *Keeper) awaitJob(ctx context.Context, id uint64) (ended bool) {
+	const patience, pause = 5 * time.Second, 100 * time.Millisecond
+	for end := time.Now().Add(patience); !ended && time.Now().Before(end) && wait.For(ctx, pause); {
+		_ = k.node.LocalRead(func(v meta.View) error { // after an error, it has not ended
+			j, err := v.TreeJob(id)
+			ended = err == nil && j.State.Ended()
+			return err
+		})
+	}
+	return ended
+}
+
+// awaitTarget fails unless a restore has its target to itself. The plan asks too, so that the snapshot for an undo has
+// the files of the other jobs.
+func (k *Keeper) awaitTarget(ctx context.Context, snapshot uint64, target *adminpb.Target) error {
+	return k.afterJobs(ctx, func() (job *meta.TreeJob, err error) {
+		var other string
+		err = k.group.Read(ctx, func(v meta.View) error {
+			place, err := PlaceOf(v, target)
+			if err != nil {
+				return err
+			}
+			other = k.restoreAt(v, place.Path(), restoreKey(snapshot, target))
+			top, err := v.Walk(dfs.RootIno, place.Path())
+			if err == nil {
+				job, err = v.JobBelow(top.Ino, meta.JobClone, meta.JobRemove)
+			}
+			return meta.FailureOf(err)
+		})
+		if other != "" {
+			err = cmp.Or(err, status.Errorf(codes.FailedPrecondition, "the job %s is still restoring files of this path. %s", other, afterItsEnd))
+		}
+		return job, err
+	})
+}
+
+// IsRestoring reports whether a restore runs at, above or below a path.
+func (k *Keeper) IsRestoring(v meta.View, path string) bool { return k.restoreAt(v, path, 0) != "" }
+
+// restoreAt returns the id of such a restore, or nothing. If the one with the key own runs, only earlier ones count.
+func (k *Keeper) restoreAt(v meta.View, path string, own uint64) string {
+	var running []*restoreJob
+	before := uint64(math.MaxUint64)
+	k.restores.mu.Lock()
+	for _, j := range k.restores.jobs {
+		if !j.ended.IsZero() {
+			continue
+		}
+		if running = append(running, j); j.key == own {
+			before = j.number
+		}
+	}
+	k.restores.mu.Unlock()
+	for _, j := range running {
+		at, err := PlaceOf(v, j.req.Target) // a restore without a place fails
+		if err == nil && j.number < before && (liesIn(at.Path(), path) || liesIn(path, at.Path())) {
+			return j.id()
+		}
+	}
+	return ""
+}
+
+func liesIn(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }
