@@ -3,12 +3,13 @@ package history
 import (
 	"cmp"
 	"context"
-	"math"
+	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/internal/wait"
@@ -55,13 +56,17 @@ func (k *Keeper) awaitJob(ctx context.Context, id uint64) (ended bool) {
 // the files of the other jobs.
 func (k *Keeper) awaitTarget(ctx context.Context, snapshot uint64, target *adminpb.Target) error {
 	return k.afterJobs(ctx, func() (job *meta.TreeJob, err error) {
-		var other string
+		other, earlier := "", k.restoresBefore(restoreKey(snapshot, target))
 		err = k.group.Read(ctx, func(v meta.View) error {
 			place, err := PlaceOf(v, target)
 			if err != nil {
 				return err
 			}
-			other = k.restoreAt(v, place.Path(), restoreKey(snapshot, target))
+			for _, j := range earlier {
+				if overlaps(v, j.req, place.Path()) {
+					other = j.id()
+				}
+			}
 			top, err := v.Walk(dfs.RootIno, place.Path())
 			if err == nil {
 				job, err = v.JobBelow(top.Ino, meta.JobClone, meta.JobRemove)
@@ -76,29 +81,30 @@ func (k *Keeper) awaitTarget(ctx context.Context, snapshot uint64, target *admin
 }
 
 // IsRestoring reports whether a restore runs at, above or below a path.
-func (k *Keeper) IsRestoring(v meta.View, path string) bool { return k.restoreAt(v, path, 0) != "" }
+func IsRestoring(v meta.View, path string) (bool, error) {
+	list, err := v.Entries(meta.RestoreTable, 0, restoresMax)
+	return slices.ContainsFunc(list, func(e meta.Entry) bool {
+		req := &adminpb.RestoreRequest{}
+		return proto.Unmarshal(e.Value, req) == nil && overlaps(v, req, path)
+	}), err
+}
 
-// restoreAt returns the id of such a restore, or nothing. If the one with the key own runs, only earlier ones count.
-func (k *Keeper) restoreAt(v meta.View, path string, own uint64) string {
-	var running []*restoreJob
-	before := uint64(math.MaxUint64)
+// restoresBefore lists the running restores. If the one with a key runs, only earlier ones count.
+func (k *Keeper) restoresBefore(key uint64) (list []*restoreJob) {
 	k.restores.mu.Lock()
+	defer k.restores.mu.Unlock()
+	own := k.restores.jobs[key]
 	for _, j := range k.restores.jobs {
-		if !j.ended.IsZero() {
-			continue
-		}
-		if running = append(running, j); j.key == own {
-			before = j.number
+		if j.ended.IsZero() && (own == nil || !own.ended.IsZero() || j.number < own.number) {
+			list = append(list, j)
 		}
 	}
-	k.restores.mu.Unlock()
-	for _, j := range running {
-		at, err := PlaceOf(v, j.req.Target) // a restore without a place fails
-		if err == nil && j.number < before && (liesIn(at.Path(), path) || liesIn(path, at.Path())) {
-			return j.id()
-		}
-	}
-	return ""
+	return list
+}
+
+func overlaps(v meta.View, req *adminpb.RestoreRequest, path string) bool {
+	at, err := PlaceOf(v, req.Target) // a restore without a place fails
+	return err == nil && (liesIn(at.Path(), path) || liesIn(path, at.Path()))
 }
 
 func liesIn(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }

@@ -50,7 +50,7 @@ type Jobs struct {
 	open  OpenMover
 	kick  wait.Kick // wakes Run
 
-	restoring func(v meta.View, path string) bool
+	restoring func(v meta.View, path string) (bool, error)
 
 	mu      sync.Mutex
 	id      uint64 // of the running job; 0: none
@@ -63,7 +63,7 @@ type Jobs struct {
 }
 
 // NewJobs returns the runner of a term. restoring reports whether a restore may still bring files to a path.
-func NewJobs(t *duty.Term, open OpenMover, restoring func(meta.View, string) bool) *Jobs {
+func NewJobs(t *duty.Term, open OpenMover, restoring func(meta.View, string) (bool, error)) *Jobs {
 	return &Jobs{term: t, group: t.Group(), open: open, restoring: restoring, kick: wait.NewKick()}
 }
 

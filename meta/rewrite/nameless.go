@@ -30,7 +30,10 @@ func (c *conversion) busy(v meta.View) (bool, error) {
 		return true, err
 	}
 	path, err := v.Path(job.Ino)
-	return err == nil && c.jobs.restoring(v, path), meta.FailureOf(err)
+	if err != nil {
+		return false, meta.FailureOf(err)
+	}
+	return c.jobs.restoring(v, path)
 }
 
 // settled calls look with a state that has the files of other jobs, which always end, and the unsent changes of mounts.
