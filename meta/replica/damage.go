@@ -100,19 +100,3 @@ func verifySegment(fs disk.FS, s walSegment) error {
 	}
 	return err
 }
-
-// SealLog puts a record without entries behind the last record. A start takes a bad last record for one that a crash has
-// torn, and drops it. With a sound record behind it, the start knows that it was synced, and is damaged.
-func (n *Node) SealLog(ctx context.Context) error {
-	return n.do(ctx, func() {
-		w, state := n.storage.wal, encodeState(nil, n.storage.state)
-		// A seal is not worth a new segment, for which the disk may have no space.
-		if w.sealed || w.off+int64(recordHeader+len(state)+recordAlign) > w.size {
-			return
-		}
-		if err := w.append(kindAppend, state, 0); err != nil {
-			n.fail(err)
-		}
-		w.sealed = true
-	})
-}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -33,8 +34,9 @@ const (
 	recordHeader   = 16
 	recordAlign    = 8
 	recordMax      = 64 << 20 // bytes of one record
-	recordFill     = 8 << 20  // a record takes no more entries after this many bytes
+	recordFill     = 4 << 20  // a record takes no more entries after this many bytes
 	SegmentBytes   = 16 << 20 // default size of a segment; a longer record gets a larger one
+	segmentMax     = 2*recordMax + 4*twinBlock
 	segmentSuffix  = ".log"
 	freeSuffix     = ".free"
 	freeSegments   = 2 // segments made in advance
@@ -60,6 +62,11 @@ type record struct {
 	data []byte
 }
 
+// size returns the bytes that a record takes in a segment.
+func (r record) size() int64 {
+	return int64(recordHeader+len(r.data)+recordAlign-1) &^ (recordAlign - 1)
+}
+
 // wal is the files of the log. One goroutine uses it. Another one prepares segments.
 type wal struct {
 	fs    disk.FS
@@ -71,7 +78,7 @@ type wal struct {
 	salt     uint64
 	size     int64 // of file
 	off      int64 // where the next record begins
-	sealed   bool  // the last record is a seal: see Node.SealLog
+	mended   bool  // the start has taken the last record from its twin
 	buf      []byte
 	segments []walSegment // all segments in use; the last is file
 	broken   error        // a sync has failed, so nothing may be written any more
@@ -178,7 +185,7 @@ func (w *wal) replay(i int, fn func(record) (uint64, error)) error {
 			return err
 		}
 	}
-	b, err := disk.ReadFile(w.fs, s.name, recordMax+2*w.bytes+segmentHeader)
+	b, err := disk.ReadFile(w.fs, s.name, segmentMax+w.bytes)
 	if err != nil {
 		return store.AsDamage(err)
 	}
@@ -188,8 +195,9 @@ func (w *wal) replay(i int, fn func(record) (uint64, error)) error {
 		return fmt.Errorf("%s: %w", s.name, err)
 	}
 	off, ended := int64(segmentHeader), false
+	var final *record
 	for !ended {
-		rec, n, err := decodeRecord(b[off:], salt)
+		rec, _, err := decodeRecord(b[off:], salt)
 		if err != nil {
 			if where := laterRecord(b[off:], salt); where >= 0 {
 				return fmt.Errorf("%s: bad record at %d, but good ones after it at %d: %w", s.name, off, off+int64(where), ErrCorrupt)
@@ -197,7 +205,14 @@ func (w *wal) replay(i int, fn func(record) (uint64, error)) error {
 			if !last && len(b[off:]) >= recordHeader {
 				return fmt.Errorf("%s: bad record at %d, and it is not the last segment: %w", s.name, off, ErrCorrupt)
 			}
-			break
+			twin, err := findTwin(b, salt, off)
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+			if twin == nil {
+				break
+			}
+			rec, w.mended = *twin, true
 		}
 		if ended = rec.kind == kindEnd; !ended {
 			index, err := fn(rec)
@@ -206,24 +221,41 @@ func (w *wal) replay(i int, fn func(record) (uint64, error)) error {
 			}
 			s.last = max(s.last, index)
 		}
-		off += int64(n)
+		if off, final = off+rec.size(), &rec; off > s.size {
+			return fmt.Errorf("%s: the file ends within a record: %w", s.name, ErrCorrupt)
+		}
 	}
 	if !last {
 		return nil
 	}
 	if ended {
-		off = s.size // the next append begins a new segment
+		off, final = s.size, nil // the next append begins a new segment
 	}
 	w.number, w.salt, w.size, w.off = s.number, salt, s.size, off
-	// A torn record must not be followed by a later one, so write zeros to the end, and sync.
-	if tail := b[off:]; len(tail) > 0 && slices.ContainsFunc(tail, func(c byte) bool { return c != 0 }) {
-		clear(tail)
-		if _, err := w.file.WriteAt(tail, off); err != nil {
+	return w.cleanEnd(b, final)
+}
+
+// cleanEnd makes the segment end with its final record, the twin and zeros: a torn record must not be followed by a later one.
+func (w *wal) cleanEnd(segment []byte, final *record) error {
+	off := w.off
+	var end []byte
+	if final != nil {
+		off -= final.size()
+		end = appendTwinned(nil, w.salt, off, *final)
+	}
+	tail := segment[off:]
+	end = end[:min(len(end), len(tail))] // an older program has left no room for a twin
+	if bytes.HasPrefix(tail, end) && !slices.ContainsFunc(tail[len(end):], func(c byte) bool { return c != 0 }) {
+		return nil
+	}
+	clear(tail[copy(tail, end):])
+	for block := range slices.Chunk(tail, zeroBlock) {
+		if _, err := w.file.WriteAt(block, off); err != nil {
 			return err
 		}
-		return w.file.Sync()
+		off += int64(len(block))
 	}
-	return nil
+	return w.file.Sync()
 }
 
 // secure opens the last segment, and makes everything that was read from it durable, because raft now relies on it.
@@ -342,7 +374,6 @@ func (w *wal) append(kind byte, data []byte, lastIndex uint64) error {
 	if w.broken != nil {
 		return w.broken
 	}
-	w.sealed = false
 	err := w.write(kind, data, lastIndex)
 	if err != nil {
 		w.broken = fmt.Errorf("write the raft log in %s: %w", w.dir, err)
@@ -355,18 +386,18 @@ func (w *wal) write(kind byte, data []byte, lastIndex uint64) error {
 	if len(data) > recordMax {
 		return fmt.Errorf("record of %d bytes is over the limit of %d", len(data), recordMax)
 	}
-	need := int64(recordHeader + len(data) + recordAlign)
-	if w.file == nil || w.off+need > w.size {
+	rec := record{kind, data}
+	if w.file == nil || twinnedEnd(w.off, rec) > w.size {
 		// The file has no space for the record, or its end was marked already.
-		if err := w.next(need); err != nil {
+		if err := w.next(twinnedEnd(0, rec)); err != nil {
 			return err
 		}
 	}
-	w.buf = appendRecord(w.buf[:0], w.salt, kind, data)
+	w.buf = appendTwinned(w.buf[:0], w.salt, w.off, rec)
 	if _, err := w.file.WriteAt(w.buf, w.off); err != nil {
 		return err
 	}
-	w.off += int64(len(w.buf))
+	w.off += rec.size()
 	s := &w.segments[len(w.segments)-1]
 	s.last = max(s.last, lastIndex)
 	if cap(w.buf) > 1<<20 {

@@ -259,13 +259,44 @@ func TestLogCanUseItsWholeDisk(t *testing.T) {
 	mem.SetCapacity(segments*testSegment + testSegment/4)
 	w, _ := mustOpenLog(t, mem)
 	defer w.close()
-	for index := uint64(1); index <= segments; index++ {
-		if err := w.append(kindAppend, numbered(index, testSegment/2), index); err != nil {
+	for index := uint64(1); index <= 2*segments; index++ {
+		if err := w.append(kindAppend, numbered(index, testSegment/4-100), index); err != nil {
 			t.Fatalf("segment %d: %v", index, err)
 		}
 		w.wg.Wait()
 	}
 	if files, err := mem.ReadDir("disk/log"); err != nil || len(files) > segments+1 {
 		t.Errorf("%v: %v", files, err)
+	}
+}
+
+// A master that dropped a synced record could form a quorum with one that never had it.
+func TestLogNeverDropsADamagedEnd(t *testing.T) {
+	for _, lost := range []int64{1, 120, 360} { // a byte, the last record, all records
+		mem := newDisk(t)
+		w, _ := mustOpenLog(t, mem)
+		for i := range uint64(3) {
+			if err := w.append(kindAppend, numbered(i, 104), i); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 2 { // a start must keep the twin
+			_, err := w.file.WriteAt(make([]byte, lost), w.off-lost)
+			if err := errors.Join(err, w.file.Sync(), w.close()); err != nil {
+				t.Fatal(err)
+			}
+			var got [][]byte
+			mem = mem.Crash(nil)
+			if w, got, err = openLog(mem); lost > 120 && errors.Is(err, ErrCorrupt) {
+				break
+			}
+			if err != nil || len(got) != 3 || !bytes.Equal(got[2], numbered(2, 104)) {
+				t.Fatalf("without %d bytes: %d records, %v", lost, len(got), err)
+			}
+			defer w.close()
+			if err := verifySegment(mem, walSegment{number: 1, name: w.segments[0].name, size: w.off}); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 }

@@ -244,7 +244,9 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.storage = s
+	if n.storage = s; s.wal.mended {
+		n.logger.Warn("the last record of the raft log was torn or damaged, and is restored from its second copy")
+	}
 	n.loadForked()
 	n.applied.set(p.Index)
 	n.raft, err = raft.NewRawNode(&raft.Config{

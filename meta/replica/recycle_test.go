@@ -29,7 +29,7 @@ func TestSegmentsAreReused(t *testing.T) {
 	w, _ := mustOpenLog(t, fs)
 	index := uint64(0)
 	for w.number < 60 {
-		for range 60 { // four segments, as between two compactions
+		for range 32 { // four segments, as between two compactions
 			index++
 			if err := w.append(kindAppend, numbered(index, 1000), index); err != nil {
 				t.Fatal(err)

@@ -16,7 +16,7 @@ func openSoundPart(fs disk.FS, dir string, p store.Position) (*storage, error) {
 		return nil, err
 	}
 	for _, s := range w.segments {
-		b, err := disk.ReadFile(fs, s.name, recordMax+2*SegmentBytes+segmentHeader)
+		b, err := disk.ReadFile(fs, s.name, segmentMax)
 		if err != nil {
 			break
 		}

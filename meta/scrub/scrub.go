@@ -112,7 +112,6 @@ func (s *Scrubber) keepNotes(ctx context.Context) {
 			continue
 		}
 		saved = time.Now()
-		_ = s.node.SealLog(ctx) // fails only when the master ends
 		if err := s.cfg.Folder.Save(disk.Uncached(s.cfg.FS, func(int) error { return nil })); err != nil {
 			s.g.Logger().Debug("cannot write the notes of this master", "err", err) // a full or broken disk has its own messages
 		}
