@@ -2,13 +2,18 @@ package chunk
 
 import (
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"dfs"
 )
 
 // spreadMin is the free space below which a disk gets new chunks only if no other one has more: they might not fit.
 const spreadMin = 4 * dfs.ChunkBytes
+
+// stalledAfter is the time of one operation after which other disks are preferred. A writer gives up long before a disk counts as hung.
+const stalledAfter = 2 * time.Second
 
 // spread deals new chunks to the disks in turn, in proportion to their free space. So all disks work at once, and all
 // are full at the same time. If the emptiest disk got all, the server would write at the speed of one disk.
@@ -26,6 +31,10 @@ func (p *spread) choose(volumes []*volume) (*volume, error) {
 	}
 	var next, emptiest *volume
 	var total int64
+	stalled := func(v *volume) bool { _, _, d := v.fs.Longest(time.Now()); return d >= stalledAfter }
+	if brisk := slices.DeleteFunc(slices.Clone(volumes), stalled); slices.ContainsFunc(brisk, func(v *volume) bool { return v.works() && v.spare() >= dfs.ChunkBytes }) {
+		volumes = brisk
+	}
 	for _, v := range volumes {
 		if !v.works() {
 			continue

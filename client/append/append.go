@@ -223,6 +223,7 @@ type Appender struct {
 	links    map[linkKey]*link
 	suspects map[dfs.NodeID]*suspect
 	full     map[dfs.NodeID]time.Time // servers without room, until then
+	retried  map[dfs.NodeID]time.Time // see retryEarly
 	paces    map[dfs.NodeID]*pace     // of servers that are slower than the rest
 	closing  []*chunk                 // finished chunks that the masters have not sealed yet
 	files    map[*File]struct{}       // that have pieces
@@ -260,7 +261,7 @@ func New(cfg Config) *Appender {
 		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(), commitTurn: make(chan struct{}, 1),
 		queues: map[dfs.Layout]*layoutQueue{}, links: map[linkKey]*link{},
 		files: map[*File]struct{}{}, suspects: map[dfs.NodeID]*suspect{}, full: map[dfs.NodeID]time.Time{},
-		paces: map[dfs.NodeID]*pace{},
+		paces: map[dfs.NodeID]*pace{}, retried: map[dfs.NodeID]time.Time{},
 	}
 	a.wg.Go(a.pumpLoop)
 	for range commitsMax {

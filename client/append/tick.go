@@ -113,7 +113,8 @@ func (a *Appender) inspect(l *link, now time.Time) (waiting bool) {
 		return false
 	}
 	switch {
-	case l.chained && silent >= chainPatience || silent >= a.patience(l.server) || now.Sub(oldest) >= answerMax:
+	case l.chained && silent >= chainPatience || silent >= a.patience(l.server) || now.Sub(oldest) >= answerMax ||
+		silent >= 2*stallAfter && a.retryEarly(l.server, now):
 		l.fail(fmt.Errorf("%w for %v", errStalled, max(silent, now.Sub(oldest)).Round(time.Millisecond)))
 	case silent >= reportAfter && !l.chained:
 		a.mu.Lock()
@@ -135,6 +136,21 @@ func (a *Appender) patience(id dfs.NodeID) time.Duration {
 		return stallAfter
 	}
 	return min(stallAfter<<min(max(s.failures-1, 0), 3), stallMax)
+}
+
+// retryEarly reports whether to give up on a silent server that is up. If one of its disks hangs, a new chunk gets another.
+// If it is just slow, that wastes the wait, so it is tried rarely.
+func (a *Appender) retryEarly(id dfs.NodeID, now time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if now.Sub(a.retried[id]) < asideMax {
+		return false
+	}
+	a.retried[id] = now
+	if s := a.suspects[id]; s != nil {
+		s.failures, s.until = 0, time.Time{}
+	}
+	return true
 }
 
 // HasOpenChunk reports whether a new map could make the appender seal a chunk.
