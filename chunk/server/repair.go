@@ -146,6 +146,7 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 	if err != nil {
 		return nil, nil, err
 	}
+	s.suspectMisplaced(restored)
 	m.deferred.Store(len(reply.Later) > 0)
 	m.mu.Lock()
 	for _, id := range restored {
@@ -160,6 +161,19 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 	m.mu.Unlock()
 	return slices.DeleteFunc(reply.Repairs, func(r *metapb.RepairsReply_Repair) bool { return r.Fragment == nil }),
 		slices.DeleteFunc(reply.Reclaims, func(r *metapb.RepairsReply_Reclaim) bool { return r.Fragment == nil }), nil
+}
+
+// suspectMisplaced has fragments checked whose server has got another position while it restored them. A report names no
+// position, so the leader takes them for those of the new one.
+func (s *Server) suspectMisplaced(reported []dfs.ChunkID) {
+	m := s.Map()
+	for _, id := range reported {
+		if info, ok := s.store.Peek(id); ok && m != nil && m.Buckets > 0 && id.Layout().Data() > 1 {
+			if i := slices.Index(m.Home[id.PG(m.Buckets)], s.store.Node()); i >= 0 && i != int(info.Fragment) {
+				s.suspect(id)
+			}
+		}
+	}
 }
 
 // makeHoles frees the space of dead records.

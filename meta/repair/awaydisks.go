@@ -1,8 +1,11 @@
 package repair
 
 import (
+	"context"
+	"maps"
 	"math/bits"
 	"slices"
+	"sync"
 
 	"dfs"
 	"dfs/gossip"
@@ -22,6 +25,31 @@ func (kp *Keeper) AwayDisks(m *dfs.ClusterMap) (servers []dfs.NodeID) {
 	}
 	slices.Sort(servers)
 	return servers
+}
+
+// Doubts says why a server that the map has as up cannot be relied on. It asks them all, because map and gossip lag by seconds.
+func (kp *Keeper) Doubts(ctx context.Context) map[dfs.NodeID]string {
+	m, doubts := kp.group.Map(), map[dfs.NodeID]string{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, x := range m.Servers {
+		if !Serves(m, x.ID) || kp.cfg.Gossip() == nil {
+			continue
+		}
+		asking.Go(func() {
+			r, err := kp.condition(ctx, &x)
+			silent := err != nil && !kp.probe(ctx, &x)
+			mu.Lock()
+			defer mu.Unlock()
+			if silent {
+				doubts[x.ID] = "chunk server " + x.Name + " does not answer"
+			} else if gossip.Trouble(r.GetTrouble())&gossip.DiskAway != 0 || err != nil && slices.Contains(kp.AwayDisks(m), x.ID) {
+				doubts[x.ID] = "a disk of chunk server " + x.Name + " cannot be read"
+			}
+		})
+	}
+	asking.Wait()
+	return doubts
 }
 
 // Dependent returns the placement groups with data that cannot be read without some servers.
@@ -57,10 +85,11 @@ func (kp *Keeper) Dependent(servers []dfs.NodeID) map[dfs.PG]bool {
 	return groups
 }
 
-// cautiousState is State for giving a server up: a group that depends on an away disk keeps its absent servers too.
-func (kp *Keeper) cautiousState(m *dfs.ClusterMap) State {
+// cautiousState is State for giving a server up: a group that depends on an away disk, or a server in doubt, keeps its absent servers too.
+func (kp *Keeper) cautiousState(m *dfs.ClusterMap, doubts map[dfs.NodeID]string) State {
 	st := kp.chunks.repairState()
-	for pg := range kp.Dependent(kp.AwayDisks(m)) {
+	st.Doubts = doubts
+	for pg := range kp.Dependent(slices.AppendSeq(kp.AwayDisks(m), maps.Keys(doubts))) {
 		st.pinned[pg] = true
 	}
 	return st

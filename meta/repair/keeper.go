@@ -78,7 +78,9 @@ type Keeper struct {
 	rowsRead atomic.Uint64      // chunks that reports have had looked up in the rows
 	probes   singleflight.Group // of servers that clients have reported
 
-	unchecked sync.Map // by dfs.NodeID: see Restarted
+	unchecked    sync.Map // by dfs.NodeID: see Restarted
+	replacements *replacements
+	stopping     sync.Map // ids of servers that may stop for maintenance, and have not restarted since
 
 	mapMu     turn.Mutex      // held while the map changes or chunks are dropped, over proposals, which are bounded
 	planned   dfs.Epoch       // the last map that was as it should be
@@ -93,12 +95,13 @@ func New(t *group.Term, cfg Config) *Keeper {
 	g := t.Group()
 	kp := &Keeper{cfg: cfg, term: t, group: g, node: g.Node(), ctx: t.Context(), logger: t.Logger(), look: wait.NewKick(), chunks: newChunkIndex(g.Node())}
 	kp.repairs.kick, kp.damages.kick, kp.reclaims.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
+	kp.replacements = newReplacements()
 	return kp
 }
 
 // Run begins the duties, which end with the term.
 func (kp *Keeper) Run() {
-	for _, duty := range []func(){kp.dropChunks, kp.watchServers, kp.findRepairs, kp.rebalance, kp.reclaimDead, kp.nameDamaged} {
+	for _, duty := range []func(){kp.dropChunks, kp.watchServers, kp.findRepairs, kp.rebalance, kp.reclaimDead, kp.nameDamaged, kp.verifyReplacements} {
 		kp.term.Go(duty)
 	}
 }

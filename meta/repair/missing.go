@@ -32,6 +32,7 @@ type State struct {
 	DyingRaw uint64    // reclaimable bytes of the rest
 	Single   uint64    // live bytes in layouts without redundancy
 	Usage    Usage
+	Doubts   map[dfs.NodeID]string // for Sparable: see Keeper.Doubts
 	pinned   map[dfs.PG]bool
 }
 

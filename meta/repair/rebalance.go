@@ -391,6 +391,7 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	if err := kp.chunks.update(kp.ctx); err != nil { // may take long, so first without the lock
 		return err
 	}
+	confirmed := kp.confirmCopies(kp.copiedMoves())
 	// Under mapMu no chunk is dropped. So between this look and the change of the homes, the number of a group's chunks
 	// tells whether the group has got another one, which the new server lacks.
 	kp.mapMu.Lock()
@@ -399,15 +400,20 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return err
 	}
-	found := map[dfs.PG]*groupLook{}
-	for pg, position := range kp.moves.positions() {
-		found[pg] = kp.lookAtGroup(pg, position)
-	}
-	copied := kp.moves.looked(found)
+	copied := slices.DeleteFunc(kp.copiedMoves(), func(mv *move) bool { return !slices.Contains(confirmed, mv) })
 	if len(copied) == 0 {
 		return nil
 	}
 	return kp.endMoves(m.Epoch, copied)
+}
+
+// copiedMoves notes what is left to copy, and returns the moves that can end.
+func (kp *Keeper) copiedMoves() []*move {
+	found := map[dfs.PG]*groupLook{}
+	for pg, position := range kp.moves.positions() {
+		found[pg] = kp.lookAtGroup(pg, position)
+	}
+	return kp.moves.looked(found)
 }
 
 // lookAtGroup finds the chunks that a server needs to take over a position of a group.

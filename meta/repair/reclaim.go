@@ -90,7 +90,7 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return false, err
 	}
-	if !kp.cfg.SpaceIsShort() {
+	if !kp.cfg.SpaceIsShort() && !kp.packingWeakens() {
 		kp.chunks.rewritten(kp.reclaims.cramped)
 		kp.reclaims.cramped = nil
 	}
@@ -228,8 +228,18 @@ func (kp *Keeper) mayMove() bool {
 	return kp.cfg.OpenMover != nil && kp.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
 }
 
+// packingWeakens reports whether copies could have fewer fragments than the bytes that they replace. Only a need for space
+// is worth that.
+func (kp *Keeper) packingWeakens() bool {
+	down := slices.ContainsFunc(kp.group.Map().Servers, func(s dfs.Server) bool { return s.State == dfs.ServerDown })
+	return down && kp.State().Waiting > 0 && !kp.urgent()
+}
+
 // roomToPack returns how many bytes the leader may copy after one look. Copies must not take the room that writers wait for.
 func roomToPack(kp *Keeper) uint64 {
+	if kp.packingWeakens() {
+		return 0
+	}
 	room := max(gatherBytes, kp.reclaims.extents*reclaimPays)
 	if kp.cfg.SpaceIsShort() {
 		for _, m := range ShortServers(kp.cfg.Gossip()) {
@@ -382,7 +392,7 @@ func (kp *Keeper) gather(list []piece) (err error) {
 	left, bytes := bytesOfPieces(list), uint64(0)
 	defer kp.reclaims.gathering.Store(0)
 	var limit pace.Limiter
-	for fails := 0; len(list) > 0; {
+	for fails := 0; len(list) > 0 && !kp.packingWeakens(); {
 		began := time.Now()
 		kp.reclaims.gathering.Store(left - bytes)
 		n, size := 0, uint64(0)

@@ -152,7 +152,7 @@ func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
 	if len(late) == 0 {
 		return func(dfs.PG, dfs.NodeID) bool { return false }
 	}
-	st := kp.cautiousState(m)
+	st := kp.cautiousState(m, nil)
 	known, pinned := st.Epoch == m.Epoch, st.pinned
 	var unreplayed map[dfs.PG]bool
 	if kp.cfg.Unreplayed != nil {

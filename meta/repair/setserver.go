@@ -20,6 +20,10 @@ const maintenanceMax = 7 * 24 * time.Hour
 
 // SetServer changes the role of a chunk server: drain, replace, resume, remove, maintenance or weight.
 func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (*adminpb.SetServerReply, error) {
+	var doubts map[dfs.NodeID]string
+	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 || req.Change == adminpb.SetServerRequest_REMOVE && !req.Force {
+		doubts = kp.Doubts(ctx)
+	}
 	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 {
 		// Look now at what is missing.
 		if err := kp.chunks.update(ctx); err != nil {
@@ -40,7 +44,7 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 			return nil, err
 		}
 		// Look now, because this change may have waited for other changes by which the server got data.
-		st := kp.cautiousState(kp.group.Map())
+		st := kp.cautiousState(kp.group.Map(), doubts)
 		var m *dfs.ClusterMap
 		var level uint32
 		err = kp.group.Read(ctx, func(v meta.View) (err error) {
@@ -162,10 +166,14 @@ func (kp *Keeper) maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.D
 		if err := kp.Sparable(m, st, map[dfs.NodeID]bool{x.ID: true}); err != nil {
 			return err
 		}
+		kp.stopping.Store(x.ID, true)
 	}
 	x.Until = now.Add(d).Unix()
 	return nil
 }
+
+// Joined notes that a server has started. So it counts again, even if the time of its maintenance is not over.
+func (kp *Keeper) Joined(id dfs.NodeID) { kp.stopping.Delete(id) }
 
 // Sparable returns an error when the cluster cannot do without some servers for a while, because data depends on
 // them, or writes.
@@ -176,16 +184,21 @@ func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]
 	case st.Chunks > 0:
 		return status.Errorf(codes.FailedPrecondition, "%d chunks lack copies or fragments already: wait until they are restored (dfs status)", st.Chunks)
 	}
-	for _, id := range kp.AwayDisks(m) {
-		if !without[id] {
-			return status.Errorf(codes.FailedPrecondition, "a disk of chunk server %s cannot be read: wait until it is back, or its data is restored (dfs status)", m.Server(id).Name)
+	stopping, hint := map[dfs.NodeID]bool{}, ""
+	for _, x := range m.Servers {
+		switch _, stops := kp.stopping.Load(x.ID); {
+		case without[x.ID]:
+		case st.Doubts[x.ID] != "":
+			return status.Errorf(codes.FailedPrecondition, "%s: wait until it is back, or its data is restored (dfs status)", st.Doubts[x.ID])
+		case stops && x.Until > kp.cfg.Now().Unix():
+			stopping[x.ID], hint = true, ": wait until "+x.Name+" is back from its maintenance, or end that with --end"
 		}
 	}
 	groups, givenUp := 0, GivenUp(m)
 	for pg, acting := range m.Acting {
 		left := 0
 		for _, id := range acting {
-			if id != 0 && !without[id] {
+			if id != 0 && !without[id] && !stopping[id] {
 				left++
 			}
 		}
@@ -194,7 +207,7 @@ func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]
 		}
 	}
 	if groups > 0 {
-		return status.Errorf(codes.FailedPrecondition, "%d placement groups would have too few servers for writes", groups)
+		return status.Errorf(codes.FailedPrecondition, "%d placement groups would have too few servers for writes%s", groups, hint)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 // can have the only copy that is left.
 
 // spareSurplus takes those chunks off a server's list for deletion that it has to keep for now: their servers do not all
-// answer with working disks, or their group is about to move back.
+// answer with working disks, their group is about to move back, or their replacement is not verified yet.
 func (kp *Keeper) spareSurplus(ctx context.Context, server dfs.NodeID, chunks []dfs.ChunkID) []dfs.ChunkID {
 	m := kp.group.Map()
 	if len(chunks) == 0 || kp.cfg.Gossip() == nil {
@@ -43,6 +43,7 @@ func (kp *Keeper) spareSurplus(ctx context.Context, server dfs.NodeID, chunks []
 			wanted[l] = kp.placed.Assign(m.Servers, l, m.Buckets)
 		}
 		returns := !full && slices.Contains(wanted[l][pg.Bucket()], server) // no group moves to a full server
-		return returns || slices.ContainsFunc(m.Home[pg], func(holder dfs.NodeID) bool { return !*sound[holder] })
+		return returns || slices.ContainsFunc(m.Home[pg], func(holder dfs.NodeID) bool { return !*sound[holder] }) ||
+			!kp.replacements.take(surplusFragment{server, id})
 	})
 }

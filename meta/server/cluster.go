@@ -111,6 +111,7 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	if err != nil {
 		return nil, s.failure(err)
 	}
+	l.keeper.Joined(server.ID)
 	l.keeper.WakeServers()
 	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.certs.GossipKeyFor(ctx)}, nil
 }

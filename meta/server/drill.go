@@ -97,6 +97,7 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 		}
 		return nil, status.Errorf(codes.NotFound, "no chunk server is named %s", req.Server)
 	}
+	st.Doubts = l.keeper.Doubts(ctx)
 	if err := l.keeper.Sparable(m, &st, without); err != nil || req.DryRun {
 		return out, err
 	}

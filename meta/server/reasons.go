@@ -257,6 +257,9 @@ func (d *diagnosis) servers() {
 		switch {
 		case x.State == dfs.ServerDrain.String() && x.Groups > 0:
 			d.draining(l, x)
+		case x.State == dfs.ServerDrain.String() && l != nil && (d.Repair.GetLost() > 0 || len(l.keeper.Dependent(l.keeper.AwayDisks(d.s.mapNow()))) > 0):
+			d.say("SERVER_DRAINED", warning, "leave it running until all data can be read, then dfs servers remove "+x.Name,
+				"chunk server %s is drained; keep its disks, because some data cannot be read now, and they may have its last copies", x.Name)
 		case x.State == dfs.ServerDrain.String() && d.s.keepsUnknown():
 			d.say("SERVER_DRAINED", warning, "dfs servers remove "+x.Name, "chunk server %s has no data of today's files; keep its disks until %s if you may still need what was there before the last restore or recovery",
 				x.Name, d.s.mapNow().Settings["keep-unknown-until"])

@@ -49,10 +49,9 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 			return reply, nil
 		}
 	}
-	m := s.mapNow()
-	for _, id := range l.keeper.AwayDisks(m) {
-		if x := m.Server(id); !strings.HasSuffix(req.Name, " on "+x.Host) { // its own restart may be the cure
-			reply.Wait = fmt.Sprintf("a disk of chunk server %s cannot be read, and its data is not restored yet", x.Name)
+	for id, why := range l.keeper.Doubts(ctx) {
+		if !strings.HasSuffix(req.Name, " on "+s.mapNow().Server(id).Host) { // its own restart may be the cure
+			reply.Wait = why + ", and its data is not restored yet"
 			return reply, nil
 		}
 	}

@@ -48,5 +48,7 @@ func TestDaemonsRestartOneAtATime(t *testing.T) {
 		c.ok(ask("b", false, ""))
 		time.Sleep(time.Minute) // its admin has pressed Ctrl-C
 		c.ok(ask("c", false, ""))
+		c.Kill("chunk-2") // the health does not show it yet
+		c.ok(ask("c", false, "chunk-2"))
 	})
 }
