@@ -251,7 +251,7 @@ func (s *Server) figures() gossip.Figures {
 	if len(c.Unreadable)+len(after.Unreadable) > 0 {
 		f.Trouble |= gossip.DiskUnreadable
 	}
-	if c.Away {
+	if c.Away || f.Trouble != 0 && s.repairs.unreported() {
 		f.Trouble |= gossip.DiskAway
 	}
 	if c.Dead >= deadAfter {

@@ -303,6 +303,13 @@ func (m *repairs) noteMissing(ids ...dfs.ChunkID) {
 	m.missing = append(m.missing, ids...)
 }
 
+// unreported reports whether the leader has yet to hear of a loss. The next report may wait for a long repair.
+func (m *repairs) unreported() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.missing) > 0 && !m.deferred.Load()
+}
+
 // unlessHung runs fn, which works on one chunk and calls progress after each step. If no step ends for long
 // while a disk here hangs, unlessHung returns without fn, so that chunks on other disks do not wait.
 func (s *Server) unlessHung(ctx context.Context, fn func(ctx context.Context, progress func()) error) error {

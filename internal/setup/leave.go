@@ -85,7 +85,7 @@ func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(p
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
+		fmt.Fprintf(out, "%s has stopped; empty %s before this machine joins again, but only while 'dfs status' is healthy\n", service.Unit, strings.Join(settings.Folders(), " and "))
 	}
 	if len(points) > 0 { // a reload waits for each mount that has lost its masters
 		_, err = machine.Systemctl(ctx, "daemon-reload")

@@ -74,6 +74,9 @@ func OpenSurvivorBefore(fs disk.FS, dir string, index uint64) (_ *Survivor, err 
 	if err := s.read(); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), s.Close())
 	}
+	if err := s.node.Verify(fs); err != nil { // a recovery would shut the sound masters out
+		s.Unfit = strings.TrimPrefix(s.Unfit+"; "+err.Error(), "; ")
+	}
 	return s, nil
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -129,6 +130,13 @@ func (s *Survivor) replay(n *Node, fs disk.FS, dir string, before uint64) (err e
 		s.Time = later(s.Time, latest)
 	}
 	return err
+}
+
+// Verify reads all files of the rows, of which the replay has touched only a few.
+func (s *Survivor) Verify(fs disk.FS) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	return s.store.Scrub(ctx, fs)
 }
 
 // Rows returns the rows, to read and to change before Found.

@@ -72,6 +72,13 @@ func (s *Scrubber) Reasons(masters []*adminpb.Master, say func(code, severity, n
 	}
 }
 
+// Damaged reports whether the leader knows of damage in a master's files.
+func (s *Scrubber) Damaged(id dfs.NodeID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conditions[id].GetDamage()) > 0
+}
+
 // adviceFor says how bad it is that one of so many masters is damaged, and what to do.
 func adviceFor(m *adminpb.Master, masters int) (severity, next string) {
 	const restore = "run 'dfs meta backup FILE' now, and restore that into a new folder; if the backup fails, stop the master, " + refill.AloneAdvice

@@ -395,10 +395,30 @@ func TestDamagedMasterStaysWhileTheMajorityNeedsIt(t *testing.T) {
 	})
 }
 
+func TestDamagedMasterIsNotMadeTheOnlyOne(t *testing.T) {
+	inWard(t, 2, func(w *ward) {
+		w.flip(1, "/m/meta/rows", ".sst")
+		w.check()
+		if _, err := w.leader().RemoveMaster(w.t.Context(), &adminpb.RemoveMasterRequest{Name: wardName(0)}); !strings.Contains(fmt.Sprint(err), "damaged") {
+			w.t.Errorf("the removal of the sound master: %v", err)
+		}
+		w.stop(1)
+		s, err := masterdir.OpenSurvivor(w.disks[1], "/m")
+		if store.IsDamage(err) { // the replay has met the bit
+			return
+		}
+		w.ok(err)
+		if w.ok(s.Close()); s.Unfit == "" {
+			w.t.Error("the plan of a recovery has no warning")
+		}
+	})
+}
+
 func TestSingleMasterKeepsItsDamagedLog(t *testing.T) {
 	inWard(t, 1, func(w *ward) {
+		w.write(2)
 		name, data := w.largest(0, "/m/raft", ".log")
-		w.ok(w.disks[0].Flip(name, int64(len(data)-100), 1)) // in the last entry
+		w.ok(w.disks[0].Flip(name, int64(bytes.Index(data, fmt.Append(nil, "user.", w.rows-1))), 1)) // the last entry has a twin
 		w.awaitReason("MASTER_DAMAGED", 0)
 		w.stop(0)
 		_, before := w.largest(0, "/m/raft", ".log")
@@ -416,7 +436,7 @@ func TestSingleMasterKeepsItsDamagedLog(t *testing.T) {
 		_, err = s.Recover(time.Hour, "test")
 		w.ok(errors.Join(err, s.Close(), w.start(0)))
 		w.ok(w.leader().node.LocalRead(func(v meta.View) error {
-			_, err := v.GetXattr(dfs.Cred{}, dfs.RootIno, fmt.Sprint("user.", w.rows-1))
+			_, err := v.GetXattr(dfs.Cred{}, dfs.RootIno, fmt.Sprint("user.", w.rows-2))
 			return err
 		}))
 		w.isWhole()

@@ -66,8 +66,12 @@ func (s *Server) RemoveMaster(ctx context.Context, req *adminpb.RemoveMasterRequ
 	if err != nil {
 		return nil, s.failure(err)
 	}
-	left, alive := 0, 0
+	left, alive, sound, counted := 0, 0, 0, false
 	for _, p := range peers {
+		if p.Role == replica.Voter && p.Active && !s.scrubber.Damaged(p.ID) {
+			sound++
+			counted = counted || p.ID == m.ID
+		}
 		if p.ID != m.ID && p.Role == replica.Voter {
 			left++
 			if p.Active {
@@ -77,6 +81,9 @@ func (s *Server) RemoveMaster(ctx context.Context, req *adminpb.RemoveMasterRequ
 	}
 	if alive < left/2+1 {
 		return nil, status.Errorf(codes.FailedPrecondition, "without %s only %d of %d masters answer, which is no majority: bring the others back first", m.Name, alive, left)
+	}
+	if counted && sound-1 < left/2+1 {
+		return nil, status.Errorf(codes.FailedPrecondition, "without %s the majority needs a damaged master: wait until that has refilled, or add a master first", m.Name)
 	}
 	if m.ID == s.id.Node {
 		// A leader that removed itself could not reply, so the next leader does it.

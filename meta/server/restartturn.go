@@ -55,6 +55,10 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 			return reply, nil
 		}
 	}
+	if st.Repair.GetEpoch() != st.Epoch && (req.Done || time.Since(l.began) >= restartNoticed) { // else ask refuses
+		reply.Wait = "the leader is still checking which copies are missing"
+		return reply, nil
+	}
 	reply.Wait = l.restarts.ask(req, l.began)
 	return reply, nil
 }

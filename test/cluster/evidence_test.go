@@ -1,15 +1,21 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"path"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"dfs"
+	"dfs/gossip"
 	"dfs/internal/disk"
 	"dfs/proto/adminpb"
+	"dfs/proto/chunkpb"
 )
 
 // These tests have a second fault come between the evidence for a step and that step.
@@ -32,6 +38,9 @@ func (c *Cluster) withChunks() []*chunk {
 
 // drainUntilCopied returns the server that has just copied the only chunk. Its group has not moved yet.
 func (c *Cluster) drainUntilCopied(from *chunk) *chunk {
+	for _, s := range c.chunks { // so that no copy ends together with a round of the leader
+		c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "*.part", Delay: 333 * time.Millisecond})
+	}
 	c.ok(c.setServer(from.name, adminpb.SetServerRequest_DRAIN))
 	for len(c.withChunks()) < 2 {
 		time.Sleep(10 * time.Millisecond)
@@ -43,9 +52,6 @@ func TestMoveOutlivesTheLossOfItsCopy(t *testing.T) {
 	guarded(t, Options{Masters: 1, ChunkServers: 4}, func(t *testing.T, c *Cluster) {
 		data := content(1, 20_000)
 		from := c.oneChunk(t, "copies=1", data)[0]
-		for _, s := range c.chunks { // so that no copy ends together with a round of the leader
-			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "*.part", Delay: 300 * time.Millisecond})
-		}
 		to := c.drainUntilCopied(from)
 		store := to.server.Store()
 		c.ok(store.Delete(store.Chunks()[0]))
@@ -143,6 +149,25 @@ func TestWriterPassesTwoHungDisks(t *testing.T) {
 		c.briefly(t, func(u user) { u.writeFile("/h", []byte{3}) }) // it is the turn of the hung disks again
 		if took := time.Since(began); took > 6*time.Second {
 			t.Errorf("two writes took %v", took)
+		}
+	})
+}
+
+func TestDiskIsAwayUntilTheLeaderKnowsItsLosses(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+		s := c.oneChunk(t, "copies=3", []byte{1})[0]
+		c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errorOf(adminpb.NewAdminClient(conn).SetConfig(ctx, &adminpb.SetConfigRequest{Name: "repair-after", Value: "1m"}))
+		}))
+		store := s.server.Store()
+		info, _ := store.Stat(store.Chunks()[0])
+		c.Disk(s.name).Fail(disk.Rule{Op: disk.OpUsage, Path: path.Base(info.Dir), Err: syscall.EIO})
+		time.Sleep(50 * time.Second)
+		c.Kill("master-1")
+		time.Sleep(20 * time.Second)
+		r, err := s.server.Ping(t.Context(), &chunkpb.PingRequest{Cluster: uint64(store.Cluster())})
+		if c.Restart("master-1"); gossip.Trouble(r.GetTrouble())&gossip.DiskAway == 0 {
+			t.Errorf("the server answers %v, %v", r, err)
 		}
 	})
 }

@@ -48,6 +48,9 @@ func TestDaemonsRestartOneAtATime(t *testing.T) {
 		c.ok(ask("b", false, ""))
 		time.Sleep(time.Minute) // its admin has pressed Ctrl-C
 		c.ok(ask("c", false, ""))
+		time.Sleep(7 * time.Millisecond) // between two updates of the chunk index
+		c.ok(c.change(&adminpb.SetServerRequest{Name: "chunk-1", Change: adminpb.SetServerRequest_WEIGHT, Weight: 77}))
+		c.ok(ask("c", false, "still checking"))
 		c.Kill("chunk-2") // the health does not show it yet
 		c.ok(ask("c", false, "chunk-2"))
 	})
