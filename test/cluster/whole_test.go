@@ -191,6 +191,8 @@ func TestNoRestoreOrPurgeOverlooksALateMount(t *testing.T) {
 		u, wire := c.away(t, "A")
 		f, target := u.file(dfs.RootIno, "f"), &adminpb.Target{Path: []byte("f")}
 		number := c.snapshot("s")
+		other, _ := c.away(t, "B")
+		other.attr(dfs.RootIno) // with an exclusive lease on the folder, A would lose its session when a command looks the path up
 		u.write(f, []byte("late"), 0)
 		wire.cut(true)
 		defer wire.mend()
