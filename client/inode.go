@@ -32,11 +32,11 @@ type inode struct {
 	opening    int  // +checklocks:fs.files.mu — requests to the leader that open it, until they count as Files
 	readers    int  // +checklocks:fs.files.mu — Files that can be read
 	storers    int  // +checklocks:fs.files.mu — Files that can be read and written: a program may store in a mapping
-	pagers     int  // +checklocks:fs.files.mu — Files that append through the kernel's pages
+	appenders  int  // +checklocks:fs.files.mu — Files that were opened to append
 	registered bool // +checklocks:fs.files.mu — the leader has registered it as open
 	unreleased bool // +checklocks:fs.files.mu — it may have: no heartbeat has reported the close before
 
-	pagesAppended atomic.Bool // by a File that pagers lacks, because it has got O_APPEND after its open
+	strayed atomic.Bool // the kernel has put an append at an old end, because another client has written too
 
 	mu          sync.Mutex
 	attr        dfs.Attr          // the latest from the leader, with what was committed since
@@ -144,8 +144,8 @@ func (in *inode) nameless() bool {
 //
 // +checklocks:in.fs.files.mu
 func (in *inode) countLocked(flags uint32, n int) {
-	if in.opens += n; flags&flagAccess != flagRead && flags&(flagAppend|flagDirect) == flagAppend {
-		in.pagers += n
+	if in.opens += n; flags&flagAccess != flagRead && flags&flagAppend != 0 {
+		in.appenders += n
 	}
 	switch flags & flagAccess {
 	case flagRead:

@@ -31,7 +31,7 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 		switch {
 		case n == nil || n.Stripes != nil || !l.Valid():
 		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
-		case n.Recalled() && n.Parts == nil || in.pages.HoldsBack(u):
+		case n.Recalled() && n.Parts == nil || in.pages.Writes > 0:
 			bounded, cancel := context.WithDeadline(ctx, end)
 			_ = l.WaitLocked(bounded)
 			cancel()
@@ -59,7 +59,7 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 			return false, err
 		} else if n != nil {
 			l.Mu.Lock()
-			if covered = !in.pages.HoldsBack(u); covered {
+			if covered = in.pages.Writes == 0; covered {
 				u.Cover(n, l.Round, state)
 			}
 			l.Mu.Unlock()

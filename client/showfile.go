@@ -26,11 +26,25 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 		}
 	}
 	fs.files.mu.RLock()
-	appended := in.pagers > 0 || in.pagesAppended.Load()
+	appended := in.appenders > 0 || in.straysLocked()
 	if fs.files.mu.RUnlock(); !appended { // the kernel puts an append into the page at its old end, where it must stay hidden
 		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
 	}
 	return nil
+}
+
+// AppendsStray is for package fuse. It reports whether the kernel puts appends into the wrong pages of the file.
+func (f *File) AppendsStray() bool {
+	f.in.fs.files.mu.RLock()
+	defer f.in.fs.files.mu.RUnlock()
+	return f.in.straysLocked()
+}
+
+// straysLocked counts each writer, because fcntl(2) can give it O_APPEND.
+//
+// +checklocks:in.fs.files.mu
+func (in *inode) straysLocked() bool {
+	return in.strayed.Load() && (in.storers > 0 || in.opens > in.readers)
 }
 
 func (in *inode) hasOldPages() bool {

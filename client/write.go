@@ -73,7 +73,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	if w.Begins {
 		in.endParts(nil)
 	}
-	if w.Direct && !w.Append {
+	if w.Direct {
 		in.fs.kernel.Disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
 	w.Sync = w.Sync || f.flags&flagDsync != 0
@@ -128,12 +128,7 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 	if err != nil {
 		return 0, false, err
 	}
-	var readsWait bool
-	if w.Direct && w.Append && in.fs.kernel.Present() {
-		readsWait = in.fs.kernel.BeginAppend(ctx, &in.pages, held, off, max(f.KnownSize()-w.Overtaken, 0), func() bool { return in.mapped(false) })
-	} else {
-		readsWait = in.fs.kernel.BeginWrite(ctx, &in.pages, u, held)
-	}
+	readsWait := in.fs.kernel.BeginWrite(ctx, &in.pages, u, held)
 	var spent *quota.Grant
 	if err = in.mayChange(access.Change(w.Append)); err == nil && held.Stripes == nil {
 		err = in.applyStores(ctx)

@@ -15,9 +15,7 @@ import (
 func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
 	end, r := f.KnownSize(), receipt.Of(ctx)
-	if r.Append(in.ino, end); !w.Direct && f.flags&flagAppend == 0 {
-		in.pagesAppended.Store(true)
-	}
+	r.Append(in.ino, end)
 	defer r.Become(receipt.Done)
 	n, kill, err = f.write(ctx, held, p, end, w.KillSuid)
 	if n == 0 {
@@ -30,8 +28,9 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 			return 0, kill, err
 		}
 	}
-	if f.appended = end + int64(n); off != end && !w.Direct {
+	if f.appended = end + int64(n); off != end {
 		in.fs.kernel.Disown(in.ino)
+		in.strayed.Store(true)
 	}
 	if whole := data.WholePages(data.Span{From: off, To: off + int64(n)}); off != end && !w.Direct && whole.From < whole.To && in.fs.kernel.Present() && in.mapped(false) {
 		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.

@@ -16,7 +16,6 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 		return gofuse.ENOSYS
 	}
 	fs.dropResent(&input.InHeader)
-	input.Flags = bypassing(input.Flags)
 	if ino := fs.ino(input.NodeId); input.Flags&openToRun != 0 && ino.IsHidden() {
 		if err := fs.mayRun(r, &input.InHeader, ino); err != nil {
 			return r.status(err)
@@ -60,7 +59,6 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	defer r.end(&status)
 	r.facts.Name = name
 	fs.dropResent(&input.InHeader)
-	input.Flags = bypassing(input.Flags)
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	var f *client.File
 	attr, err := r.makeOnce(unix.S_IFREG, func() (attr dfs.Attr, err error) {
@@ -85,15 +83,6 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	return gofuse.OK
 }
 
-// bypassing adds O_DIRECT to the flags of an open that only appends. Else the kernel would copy each record into its pages at the
-// end that it knows, where another mount may have put a record by now, and readers on this machine would get the wrong one.
-func bypassing(flags uint32) uint32 {
-	if flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_WRONLY|unix.O_APPEND {
-		return flags | unix.O_DIRECT
-	}
-	return flags
-}
-
 // fillOpen registers the handle, and says how the kernel may use it. The kernel drops the file's
 // pages at each open, unless the client knows that they are valid: another mount may have changed the bytes
 // and set the times back.
@@ -110,6 +99,11 @@ func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, 
 	if flags&unix.O_DIRECT != 0 {
 		// The kernel does not cache the bytes, so several programs can write to the file at once.
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO | gofuse.FOPEN_PARALLEL_DIRECT_WRITES
+	}
+	if flags&unix.O_ACCMODE == unix.O_RDONLY && f.AppendsStray() && fs.kernel.server.KernelSettings().Flags64()&gofuse.CAP_DIRECT_IO_ALLOW_MMAP != 0 {
+		// The pages may have a local record in place of another mount's, so this reader bypasses them. The appends cannot:
+		// even on a single mount, a reader would then race with the new size, and get zeros.
+		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO
 	}
 	if flags&unix.O_ACCMODE == unix.O_RDONLY && !fs.strictClose && !f.MayBeLocked() {
 		// The program writes nothing that close(2) could report as lost, and there is no lock that

@@ -78,12 +78,18 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 		}
 	})
 	t.Run("common log", func(t *testing.T) {
-		_, reader := openOn(t, a, b, "both", "")
-		var written atomic.Int64
-		for i, m := range []*mount{a, b} {
-			log, err := os.OpenFile(m.dir+"/both", os.O_WRONLY|os.O_APPEND, 0)
+		var logs []*os.File
+		for _, m := range []*mount{a, b} {
+			log, err := os.OpenFile(m.dir+"/both", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 			must(t, err)
 			t.Cleanup(func() { must(t, log.Close()) })
+			logs = append(logs, log)
+		}
+		var written atomic.Int64
+		for i, log := range logs {
+			n, err := log.WriteString("first\n")
+			must(t, err)
+			written.Add(int64(n))
 			spin(t, 1, func(int) error {
 				time.Sleep(3 * time.Millisecond)
 				n, err := fmt.Fprintf(log, "%d %297d\n", i, written.Load())
@@ -91,6 +97,9 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 				return err
 			})
 		}
+		reader, err := os.Open(b.dir + "/both")
+		must(t, err)
+		defer reader.Close()
 		var got []byte
 		for part := make([]byte, 1<<20); len(got) < 60_000 && !t.Failed(); time.Sleep(time.Millisecond) {
 			want := written.Load()

@@ -22,9 +22,8 @@ const (
 type PageGuard struct {
 	Ino     dfs.Ino // never changes
 	uses    []*PageUse
-	started uint64    // counts requests that may wait for a lease
-	writing data.Span // whose reads wait, see BeginWrite
-	tail    data.Span // the kernel has none of these pages at the end of the file
+	started uint64 // counts requests that may wait for a lease
+	Writes  int    // that reads wait for, see BeginWrite
 
 	filled  uint64      // counts requests that have given the kernel pages
 	emptied uint64      // filled+1 when the kernel last dropped them all
@@ -167,7 +166,6 @@ func (g *PageGuard) remove(u *PageUse) {
 	g.uses = slices.DeleteFunc(g.uses, func(o *PageUse) bool { return o == u })
 	if !u.Refused {
 		g.filled++
-		g.tail.From = min(max(g.tail.From, u.Pages().To), g.tail.To)
 	}
 	if !u.reads() {
 		return
@@ -218,9 +216,6 @@ func (g *PageGuard) uncover() (firm bool) {
 	}
 	return firm
 }
-
-// HoldsBack reports whether a read has to wait for a write.
-func (g *PageGuard) HoldsBack(read *PageUse) bool { return g.writing.Overlaps(read.Pages()) }
 
 // Storing reports whether bytes from a mapping are being taken over under a lease.
 func (g *PageGuard) Storing(lease *lease.Entry) bool {

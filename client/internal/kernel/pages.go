@@ -2,7 +2,6 @@ package kernel
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"dfs/client/internal/data"
@@ -50,7 +49,7 @@ func (k *Cache) BeginWrite(ctx context.Context, g *PageGuard, u *PageUse, n *lea
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	if readsWait = g.reading(u); readsWait {
-		g.writing = data.Everything
+		g.Writes++
 		l.Mu.Unlock()
 		waiting := k.life.Activity.Wait(ctx, activity.Kernel)
 		k.DropPages(g, u.Span, CoverMax)
@@ -61,27 +60,7 @@ func (k *Cache) BeginWrite(ctx context.Context, g *PageGuard, u *PageUse, n *lea
 	return readsWait
 }
 
-// BeginAppend is BeginWrite for an append that bypasses the pages. The last page has zeros behind the end of the file, which the
-// new size would uncover. So that page goes first, unless no program has the file open to read: then the next open drops it.
-func (k *Cache) BeginAppend(ctx context.Context, g *PageGuard, n *lease.Entry, off, end int64, read func() bool) (readsWait bool) {
-	l, tail := k.leases, data.Span{From: end &^ (data.PageBytes - 1), To: data.Forever}
-	l.Mu.Lock()
-	g.writing, n.Own, n.Opened, n.Sized = tail, false, false, n.Sized && off == end
-	k.KeptPages.doubt(g.Ino)
-	gone := g.tail.Contains(tail) && !slices.ContainsFunc(g.uses, func(u *PageUse) bool { return u.state != pageWaiting && g.HoldsBack(u) })
-	if l.Mu.Unlock(); gone || !read() {
-		return true
-	}
-	defer k.life.Activity.Wait(ctx, activity.Kernel).End()
-	if k.DropPages(g, tail, CoverMax) {
-		l.Mu.Lock()
-		defer l.Mu.Unlock()
-		g.tail = tail
-	}
-	return true
-}
-
-// EndWrite ends what BeginWrite or BeginAppend has begun.
+// EndWrite ends what BeginWrite has begun.
 func (k *Cache) EndWrite(g *PageGuard, readsWait bool) {
 	l := k.leases
 	if !readsWait {
@@ -89,7 +68,7 @@ func (k *Cache) EndWrite(g *PageGuard, readsWait bool) {
 	}
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	g.writing = data.Span{}
+	g.Writes--
 	l.News.Wake()
 }
 
