@@ -26,8 +26,8 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 		}
 	}
 	fs.files.mu.RLock()
-	appended := in.appenders > 0 || in.straysLocked()
-	if fs.files.mu.RUnlock(); !appended { // the kernel puts an append into the page at its old end, where it must stay hidden
+	appended := in.appenders > 0 || in.strayed.Load() && in.writtenLocked() // fcntl(2) can give any writer O_APPEND
+	if fs.files.mu.RUnlock(); !appended {                                   // the kernel puts an append into the page at its old end, where it must stay hidden
 		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
 	}
 	return nil
@@ -37,15 +37,27 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 func (f *File) AppendsStray() bool {
 	f.in.fs.files.mu.RLock()
 	defer f.in.fs.files.mu.RUnlock()
-	return f.in.straysLocked()
+	return f.in.strayed.Load() && f.in.writtenLocked()
 }
 
-// straysLocked counts each writer, because fcntl(2) can give it O_APPEND.
-//
-// +checklocks:in.fs.files.mu
-func (in *inode) straysLocked() bool {
-	return in.strayed.Load() && (in.storers > 0 || in.opens > in.readers)
+// ReadBesideWriter is for package fuse. It reports whether a file is open here both to read and to write, and the kernel's
+// pages have all that was written.
+func (fs *FS) ReadBesideWriter(ino dfs.Ino) bool {
+	fs.files.mu.RLock()
+	defer fs.files.mu.RUnlock()
+	in := fs.files.inodes[ino]
+	if in == nil || in.readers == 0 || !in.writtenLocked() {
+		return false
+	}
+	l := fs.leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(ino)
+	return n != nil && n.Stripes == nil && !n.Bypassed && l.WasValid()
 }
+
+// +checklocks:in.fs.files.mu
+func (in *inode) writtenLocked() bool { return in.storers > 0 || in.opens > in.readers }
 
 func (in *inode) hasOldPages() bool {
 	in.mu.Lock()

@@ -1,10 +1,12 @@
 package fuse
 
 import (
+	"context"
 	"time"
 
 	"dfs"
 	"dfs/fuse/internal/view"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -52,7 +54,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 		// A read asks by the handle whether its pages are valid; stat(2) never does. They are if
 		// mtime is the one that the kernel has. The kernel keeps this reply only until the next
 		// request.
-		if shown, own := fs.ownPages(&attr, true); own {
+		if shown, own := fs.ownPages(&attr, true); own && !fs.views.Growing(attr.Ino, r.pid) {
 			attr.Mtime = shown
 			return attr, 0, nil
 		}
@@ -65,7 +67,28 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	if attr.IsFile() && !attr.Ino.IsHidden() && (byHandle || fs.trust(attr.Ino) != view.Changed) {
 		err = fs.client.ShowFile(r, &attr, r.growFile)
 	}
+	if attr.IsFile() && !byHandle {
+		fs.views.AwaitWrite(attr.Ino, r.pid, attr.Size, func() bool { return r.awaitWrite(attr.Ino) })
+	}
 	return attr, keep, err
+}
+
+// statPatience is how long a stat waits for a write.
+const statPatience = time.Second
+
+// awaitWrite holds back the size of a file that programs here read and write, until the write under way has returned. A program
+// that mapped the file up to that size would else get SIGBUS. Other calls than stat may hold the inode's lock themselves.
+func (r *request) awaitWrite(ino dfs.Ino) bool {
+	if !r.fs.client.ReadBesideWriter(ino) {
+		return false
+	}
+	if call, _ := procfs.Call(r.pid); call != unix.SYS_FSTAT && call != unix.SYS_NEWFSTATAT && call != unix.SYS_STATX {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r, statPatience)
+	defer cancel()
+	r.fs.passLock(ctx, r.fs.node(ino))
+	return true
 }
 
 func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {

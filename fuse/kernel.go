@@ -157,6 +157,10 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, r view.Request) time.Duration {
 		return 0
 	}
 	t := fs.noteReply(a, r)
+	if a.IsFile() && !r.Certain && fs.views.Growing(a.Ino, r.Thread) && fs.client.ReadBesideWriter(a.Ino) {
+		fs.invalidateAttr(a.Ino) // dropping the last page races with the next append, and a reader would get zeros in its place
+		return 0
+	}
 	if t > 0 {
 		fs.remember(a.Ino)
 	}

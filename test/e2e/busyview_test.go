@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -110,6 +111,41 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 		}
 		if all, err := os.ReadFile(a.dir + "/both"); !bytes.HasPrefix(all, got) {
 			t.Errorf("the reader has got other records than the log has: %v", err)
+		}
+	})
+	t.Run("own writer", func(t *testing.T) {
+		writer, reader := openOn(t, a, a, "own", "x")
+		spin(t, 1, func(int) error {
+			_, err := writer.WriteString("x")
+			return err
+		})
+		short := 0
+		for range 1000 {
+			info, err := reader.Stat()
+			must(t, err)
+			if n, _ := reader.ReadAt([]byte{0}, info.Size()-1); n == 0 {
+				short++
+			}
+		}
+		if short > 1 { // a stat waits only a second for a starved writer
+			t.Errorf("%d reads have ended before the size that stat had returned", short)
+		}
+	})
+	t.Run("followed log", func(t *testing.T) {
+		writer, reader := openOn(t, a, a, "followed", "x")
+		runtime.LockOSThread() // the writer is another thread
+		defer runtime.UnlockOSThread()
+		reads := a.readsOf(t, func() {
+			for range 40 {
+				wrote := make(chan error)
+				go func() { _, err := writer.WriteString("x"); wrote <- err }()
+				must(t, <-wrote)
+				_, err := reader.Read(make([]byte, 2))
+				must(t, err)
+			}
+		})
+		if reads > 10 {
+			t.Errorf("the kernel has dropped the last page %d times, and each time a reader might have got zeros", reads)
 		}
 	})
 	t.Run("shortened", func(t *testing.T) {

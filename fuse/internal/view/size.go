@@ -10,15 +10,19 @@ import (
 type sizes struct {
 	told uint64 // in the last reply, or by a later write
 	most uint64 // it has no larger one
+	done uint64 // the local writes up to here have returned
 }
 
 // tellSize notes the size in a reply.
 func (v *view) tellSize(size uint64, certain bool) {
+	if size > v.most && v.busy == 0 || certain {
+		v.wrote = 0
+	}
 	if certain {
-		v.sizes, v.short = sizes{size, size}, false
+		v.sizes, v.short = sizes{size, size, size}, false
 		return
 	}
-	v.sizes, v.short = sizes{size, max(size, v.most)}, v.short || size > v.told
+	v.sizes, v.short = sizes{size, max(size, v.most), min(size, v.done)}, v.short || size > v.told
 }
 
 // Emptied notes an open that truncates a file.
@@ -32,6 +36,26 @@ func (t *Table) Grow(ino dfs.Ino, r Request, size uint64, raise func() bool) (ra
 		t.edit(ino, func(v *view) { v.short, v.witness = !raised || v.told > size, r.Thread })
 	}
 	return raised
+}
+
+// AwaitWrite calls await if a size may come from a write of another thread that has not returned. The kernel raises its own
+// size only then. await reports whether it has seen the end of that write.
+func (t *Table) AwaitWrite(ino dfs.Ino, thread uint32, size uint64, await func() bool) {
+	early := false
+	if t.edit(ino, func(v *view) { early = size > v.done && v.writer != 0 && v.writer != thread }); early && await() {
+		t.edit(ino, func(v *view) { v.done = min(max(v.done, size), v.told) })
+	}
+}
+
+// growing is how long a file counts as growing after a write. It is no round number, so that no periodic write meets its end.
+const growing = 730 * time.Millisecond
+
+// Growing reports whether another thread is extending a file, and the last reply has no news for the kernel but times.
+func (t *Table) Growing(ino dfs.Ino, thread uint32) (is bool) {
+	t.edit(ino, func(v *view) {
+		is = v.wrote != 0 && v.writer != thread && v.trust == Sure && v.told == v.most && clock(time.Now())-v.wrote < growing
+	})
+	return is
 }
 
 // queued is how long a read is taken to have waited in the kernel. It is shorter than transit, because a refusal can reach the program.

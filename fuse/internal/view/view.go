@@ -39,8 +39,10 @@ type view struct {
 	sizes
 	quiet   time.Duration // by clock: the end of the last disturbance, or the time of the clean reply
 	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
+	wrote   time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
 	rights  Rights        // of the last reply
 	witness uint32        // a thread that has got a reply since quiet; its next request is later than both
+	writer  uint32        // the thread of the last write
 	busy    uint16        // disturbances under way
 	trust   Trust
 	clean   bool    // a reply has gone out whose request is later than all disturbances
@@ -212,11 +214,14 @@ func (t *Table) Disturb(ino dfs.Ino, do func()) {
 
 // Write is Disturb for a write of a thread, which do returns the end of.
 func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
-	known := t.edit(ino, func(v *view) { v.busy++ })
+	known := t.edit(ino, func(v *view) { v.busy, v.writer = v.busy+1, thread })
 	end := do()
 	t.edit(ino, func(v *view) {
 		v.end(known)
-		v.written, v.witness, v.sizes = true, thread, sizes{max(v.told, end), max(v.most, end)}
+		if end >= v.most {
+			v.wrote = v.quiet
+		}
+		v.written, v.witness, v.sizes = true, thread, sizes{max(v.told, end), max(v.most, end), v.done}
 	})
 }
 
