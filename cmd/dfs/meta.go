@@ -360,6 +360,9 @@ stays on their disks.`,
 // afterRestore says what is left to do.
 func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	fmt.Fprintln(cmd.ErrOrStderr(), "files may have lost bytes that were freed or moved since the backup: when all servers are up, 'dfs check --lost' names them")
+	if c.Reopened.Cluster {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: with this backup the cluster lets in everybody: if you had secured it since, keep strangers off its network until you have repeated 'dfs auth enable' and 'dfs auth require'")
+	}
 	if keys := c.Reopened.Keys; len(keys) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys are back; before gateways start, run 'dfs s3 key remove' for those that had ended: %s\n", cli.Printable(strings.Join(keys, ", ")))
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"maps"
 	"slices"
 	"time"
 
@@ -117,6 +118,9 @@ func newBucketRemove(g *global) *cobra.Command {
 				return errors.New("a client has changed the bucket meanwhile: try again")
 			} else if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "s3://%s is removed; %s stays\n", args[0], cli.Printable(string(all[i].Path)))
+				for _, name := range slices.Sorted(maps.Keys(all[i].Settings)) { // a Deny is gone too, and the admin may need it again
+					fmt.Fprintf(cmd.ErrOrStderr(), "its setting %s is gone, also if you add the bucket again: %s\n", cli.Printable(name), cli.Printable(string(all[i].Settings[name])))
+				}
 			}
 			return err
 		},

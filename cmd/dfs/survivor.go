@@ -96,6 +96,7 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 		fmt.Fprintln(w, "  WARNING     too few chunk servers have confirmed this history; if the folder was ever put back from a copy, prefer a master whose folder was not")
 	}
 	fmt.Fprintln(w, "  may be lost each later change, also one that a program has synced; each open file that has lost changes reports one error")
+	fmt.Fprintln(w, "  compare     if this master was down before the others, a backup on the chunk servers may be newer: then use 'dfs meta restore'")
 	if s.Unconfirmed > 0 {
 		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)
 	}

@@ -12,8 +12,10 @@ import (
 	"dfs/proto/metapb"
 )
 
-// Reopened is the access by S3 that a restore brings back. Nothing says which of it an admin has ended since the backup.
+// Reopened is the access that a restore brings back. Nothing says which of it an admin has ended since the backup.
 type Reopened struct {
+	Cluster bool // it lets in programs without a certificate
+
 	Keys     []string // the names of access keys
 	LostKeys []string // those whose secrets another authority has sealed
 	Buckets  []string // those with a policy or an ACL

@@ -181,7 +181,7 @@ func giveToOwner(dir string) error {
 func (c *Checked) restoreAuthority(t meta.Table, o RestoreOptions, at dfs.Time) (err error) {
 	settings, err := meta.NewView(t).Config()
 	now := (&dfs.ClusterMap{Settings: settings}).Security()
-	if err != nil || now.Newest() == "" {
+	if c.Reopened.Cluster = !now.Required; err != nil || now.Newest() == "" {
 		return err
 	}
 	if c.authority = o.Authority; c.authority == nil {

@@ -202,7 +202,7 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring the servers that are down back; dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
+		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; "+d.resumeAdvice()+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
 			"%s of the restored metadata cannot be read, although all servers are up", chunkCount(r.Lost))
