@@ -491,7 +491,7 @@ func newAuthRevoke(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
 		Short:   "Revoke a certificate or a token at once",
-		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.\nA revoked master or chunk server can join again with empty folders only.\nA revoked Kubernetes node needs 'dfs auth readmit'.",
+		Long:    "NAME is a name or an id of 'dfs auth list'. All certificates of that name end, with their sessions.\nA revoked master or chunk server can join again with empty folders only.\nA revoked Kubernetes node needs 'dfs auth readmit'.",
 		Example: "  dfs auth revoke root@web-1\n  dfs auth revoke --token 4711",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -351,6 +351,12 @@ func newKeyRemove(g *global) *cobra.Command {
 			})
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", all[i].Name)
+				buckets, _ := g.Buckets(cmd.Context()) // the key is gone, so a failure here must not fail the command
+				for _, b := range buckets {
+					if strings.Contains(string(b.Settings[object.PolicySetting]), all[i].Id) {
+						fmt.Fprintf(cmd.ErrOrStderr(), "warning: the policy of s3://%s names its id %s: a new key escapes each Deny there until you change that id\n", b.Name, all[i].Id)
+					}
+				}
 			}
 			return err
 		},
