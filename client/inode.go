@@ -32,6 +32,7 @@ type inode struct {
 	opening    int  // +checklocks:fs.files.mu — requests to the leader that open it, until they count as Files
 	readers    int  // +checklocks:fs.files.mu — Files that can be read
 	storers    int  // +checklocks:fs.files.mu — Files that can be read and written: a program may store in a mapping
+	writers    int  // +checklocks:fs.files.mu — Files that can be written
 	appenders  int  // +checklocks:fs.files.mu — Files that were opened to append
 	registered bool // +checklocks:fs.files.mu — the leader has registered it as open
 	unreleased bool // +checklocks:fs.files.mu — it may have: no heartbeat has reported the close before
@@ -144,8 +145,10 @@ func (in *inode) nameless() bool {
 //
 // +checklocks:in.fs.files.mu
 func (in *inode) countLocked(flags uint32, n int) {
-	if in.opens += n; flags&flagAccess != flagRead && flags&flagAppend != 0 {
-		in.appenders += n
+	if in.opens += n; flags&flagAccess != flagRead {
+		if in.writers += n; flags&flagAppend != 0 {
+			in.appenders += n
+		}
 	}
 	switch flags & flagAccess {
 	case flagRead:

@@ -26,8 +26,8 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 		}
 	}
 	fs.files.mu.RLock()
-	appended := in.appenders > 0 || in.strayed.Load() && in.writtenLocked() // fcntl(2) can give any writer O_APPEND
-	if fs.files.mu.RUnlock(); !appended {                                   // the kernel puts an append into the page at its old end, where it must stay hidden
+	appended := in.appenders > 0 || in.strayed.Load() && in.writers > 0 // fcntl(2) can give any writer O_APPEND
+	if fs.files.mu.RUnlock(); !appended {                               // the kernel puts an append into the page at its old end, where it must stay hidden
 		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
 	}
 	return nil
@@ -37,7 +37,7 @@ func (fs *FS) ShowFile(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, 
 func (f *File) AppendsStray() bool {
 	f.in.fs.files.mu.RLock()
 	defer f.in.fs.files.mu.RUnlock()
-	return f.in.strayed.Load() && f.in.writtenLocked()
+	return f.in.strayed.Load() && f.in.writers > 0
 }
 
 // ReadBesideWriter is for package fuse. It reports whether a file is open here both to read and to write, and the kernel's
@@ -46,7 +46,7 @@ func (fs *FS) ReadBesideWriter(ino dfs.Ino) bool {
 	fs.files.mu.RLock()
 	defer fs.files.mu.RUnlock()
 	in := fs.files.inodes[ino]
-	if in == nil || in.readers == 0 || !in.writtenLocked() {
+	if in == nil || in.readers == 0 || in.writers == 0 {
 		return false
 	}
 	l := fs.leases
@@ -55,9 +55,6 @@ func (fs *FS) ReadBesideWriter(ino dfs.Ino) bool {
 	n := l.Entry(ino)
 	return n != nil && n.Stripes == nil && !n.Bypassed && l.WasValid()
 }
-
-// +checklocks:in.fs.files.mu
-func (in *inode) writtenLocked() bool { return in.storers > 0 || in.opens > in.readers }
 
 func (in *inode) hasOldPages() bool {
 	in.mu.Lock()
