@@ -24,6 +24,9 @@ type part struct {
 // reading calls fn with a View, of the present state or of a frozen one: see replica.Node.
 type reading func(fn func(v meta.View) error) error
 
+// firstPage is how many entries nextPart reads first.
+const firstPage = 4
+
 // nextPart reads the next part of a tree; nil at the end. The walk enters a folder as soon as it finds it, so there
 // are never more places than the tree is deep. It does not find what programs move to where it has been.
 func nextPart(read reading, places []meta.Place) (*part, error) {
@@ -38,22 +41,26 @@ func nextPart(read reading, places []meta.Place) (*part, error) {
 		if err != nil {
 			return err
 		}
-		list, err := v.ReadDir(dfs.Cred{Checked: true}, at.Ino, at.Cookie, convertPage, false)
-		if err != nil {
-			return err
-		}
-		for _, e := range list.Entries {
-			at.Cookie = e.Cookie
-			switch e.Type {
-			case dfs.TypeFile:
-				p.files = append(p.files, member{e.Ino, attr.Layout})
-			case dfs.TypeDir:
-				p.rest = append(p.rest, meta.Place{Ino: e.Ino})
-				return nil
+		// The entries behind a subfolder are read again later, so the pages begin small.
+		for seen, page := 0, firstPage; seen < convertPage; seen, page = seen+page, seen+page {
+			list, err := v.ReadDir(dfs.Cred{Checked: true}, at.Ino, at.Cookie, page, false)
+			if err != nil {
+				return err
 			}
-		}
-		if list.End {
-			p.rest = p.rest[:len(p.rest)-1]
+			for _, e := range list.Entries {
+				at.Cookie = e.Cookie
+				switch e.Type {
+				case dfs.TypeFile:
+					p.files = append(p.files, member{e.Ino, attr.Layout})
+				case dfs.TypeDir:
+					p.rest = append(p.rest, meta.Place{Ino: e.Ino})
+					return nil
+				}
+			}
+			if list.End {
+				p.rest = p.rest[:len(p.rest)-1]
+				break
+			}
 		}
 		return nil
 	})
