@@ -229,7 +229,9 @@ func (tx *tx) trashVictim(folder dfs.Ino, name string) (*row.Inode, error) {
 	if err != nil {
 		return nil, err
 	}
-	return in, tx.v.mayRemove(&tx.c.Cred, dir, in)
+	v := tx.v
+	v.unprotected = true // chattr guards the names that a folder has, and it has lost these already
+	return in, v.mayRemove(&tx.c.Cred, dir, in)
 }
 
 // removeTrashed is Unlink and Rmdir in a folder .trash.

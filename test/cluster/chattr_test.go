@@ -77,3 +77,24 @@ func TestProtectedFilesGoWithTheirVolume(t *testing.T) {
 		user{t, "admin", c.owner()}.lists(k.folder)
 	})
 }
+
+func TestProtectedFolderKeepsItsTrashUsable(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "mount", c.Client()}
+		dir := u.mkdir(dfs.RootIno, "dir")
+		c.setTrash(dir, time.Hour)
+		for _, name := range []string{"back", "freed"} {
+			u.writeFile("/dir/"+name, []byte(name))
+			u.unlink(dir, name)
+		}
+		trash := u.find(dir, dfs.TrashName)
+		c.ok(u.fs.Chattr(t.Context(), root, dir, dfs.FlagAppendOnly))
+		u.rename(trash, "back", dir, "back", 0)
+		u.want("replacing a name", u.fs.Rename(t.Context(), root, trash, "freed", dir, "back", 0), dfs.EPERM)
+		c.ok(u.fs.Chattr(t.Context(), root, dir, dfs.FlagImmutable))
+		u.want("adding a name", u.fs.Rename(t.Context(), root, trash, "freed", dir, "new", 0), dfs.EPERM)
+		u.unlink(trash, "freed")
+		u.reads("/dir/back", []byte("back"))
+		c.sound()
+	})
+}
