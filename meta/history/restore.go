@@ -39,9 +39,10 @@ type recovery struct {
 	ctx      context.Context
 	snapshot meta.Snapshot
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
-	packed   map[dfs.Ino]bool    // areas that have got extents from before they were areas
-	spared   int                 // names that stay, because the snapshot leaves them out
-	kept     int                 // those that exist today
+	pairs    query.Pairs
+	packed   map[dfs.Ino]bool // areas that have got extents from before they were areas
+	spared   int              // names that stay, because the snapshot leaves them out
+	kept     int              // those that exist today
 	progress *adminpb.RestoreReply
 	report   func(*adminpb.RestoreReply)
 	place    meta.Target
@@ -211,7 +212,10 @@ func (r *recovery) compare(v meta.View, p *namePair) (err error) {
 		p.old, p.same = dfs.Attr{}, true
 		return err
 	}
-	if p.same, err = query.Unchanged(then, v, &p.old, &p.now); err != nil || p.same || p.old.IsDir() {
+	if p.same, err = query.Unchanged(then, v, &p.old, &p.now); err == nil && p.same && r.links[p.old.Ino] != p.now.Ino {
+		p.same, err = r.pairs.Match(then, v, &p.old, &p.now)
+	}
+	if err != nil || p.same || p.old.IsDir() {
 		return err
 	}
 	if p.old.Nlink > 1 && r.links[p.old.Ino] == 0 {
@@ -413,7 +417,7 @@ func (r *recovery) spareProtected(dir *dfs.Attr, p *namePair) {
 	if p.same || access.MayChange(&p.now, access.Alters) == nil && (folders || access.MayChange(dir, p.now.Ino == 0) == nil) {
 		return
 	}
-	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", p.name, dfs.EPERM))
+	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", path.Join(r.at.path, p.name), dfs.EPERM))
 	if !folders {
 		p.old, p.same = dfs.Attr{}, true
 	}

@@ -20,6 +20,8 @@ type Difference struct {
 	area    dfs.Ino // of the nearest folder above that both states have
 	LeftOut bool    // one state is a snapshot that says nothing about the name
 	purged  bool    // that is because of a purge
+
+	relinked bool // only its hard links differ
 }
 
 func (d *Difference) folders() bool {
@@ -117,6 +119,10 @@ func Diff(from, to meta.View, top Difference, fn func(Difference) error) error {
 
 // Compare is Diff for all names.
 func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
+	return new(Pairs).compare(from, to, top, fn)
+}
+
+func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
 	oldOut, oldErr := to.LeavesOut(top.Old)
 	newOut, err := from.LeavesOut(top.New)
 	if err = cmp.Or(err, oldErr); err != nil {
@@ -128,6 +134,10 @@ func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool
 	var same bool
 	if top.Old != nil && top.New != nil {
 		same, err = Unchanged(from, to, top.Old, top.New)
+	}
+	if err == nil && same {
+		same, err = p.Match(from, to, top.Old, top.New)
+		top.relinked = !same
 	}
 	if err == nil && same && top.folders() && top.Old.Layout != top.New.Layout {
 		var cl row.Cluster
@@ -149,7 +159,7 @@ func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool
 		if err != nil && !leftOut {
 			return err
 		}
-		return Compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, false}, fn)
+		return p.compare(from, to, Difference{Path: path.Join(top.Path, e.Name), Old: &e.Attr, New: now, area: top.area, LeftOut: leftOut}, fn)
 	})
 	if err == nil && from.Scope != nil && top.Old != nil && top.Old.IsDir() {
 		err = eachAbsent(from, top.Old.Ino, func(e row.Dentry, purged bool) error {
@@ -177,7 +187,7 @@ func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool
 				return err
 			}
 		}
-		return Compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut || purged, purged}, fn)
+		return p.compare(from, to, Difference{Path: path.Join(top.Path, e.Name), New: &e.Attr, area: top.area, LeftOut: leftOut || purged, purged: purged}, fn)
 	})
 }
 

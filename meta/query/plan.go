@@ -51,6 +51,7 @@ type planner struct {
 	raised    int // the parity of the folder above the target, if that has another policy than then
 	weaker    int // files whose data has lost redundancy
 	old, gone map[dfs.Ino]*links
+	kept      map[dfs.Ino]uint32 // how many names stay of a file with several
 	stay      map[string]bool
 	missed    uint64
 	brings    bool
@@ -85,7 +86,7 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 // PlanRestore plans to make a target as it was in a snapshot.
 func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: meta.Growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, borders: map[string]dfs.Ino{}}
-	p.purged, p.removed = map[dfs.Ino]bool{}, map[dfs.Ino]string{}
+	p.purged, p.removed, p.kept = map[dfs.Ino]bool{}, map[dfs.Ino]string{}, map[dfs.Ino]uint32{}
 	cl, err := v.ClusterRow()
 	if p.level = cl.Level; err != nil {
 		return Plan{}, err
@@ -98,7 +99,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		err = cmp.Or(p.noteAside(), Compare(p.then, v, top, p.add))
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
-		if l := p.gone[ino]; l.replaced && l.seen < l.of {
+		if l := p.gone[ino]; l.replaced && l.seen+p.kept[ino] < l.of {
 			p.note("%s has hard links outside of the restored path: those keep today's version", l.path)
 		}
 	}
@@ -331,6 +332,9 @@ func (p *planner) add(d Difference, same bool) error {
 		if err := p.lostBy(d.Old, name); err != nil {
 			return err
 		}
+	}
+	if same && d.New.Nlink > 1 {
+		p.kept[d.New.Ino]++
 	}
 	if d.New != nil && !same {
 		if err := p.removes(d.New, name); err != nil {

@@ -109,14 +109,12 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 	if aside != "" {
 		left.Add(aside + " (the S3 object of this name)")
 	}
-	linked := map[dfs.Ino]dfs.Ino{} // the file of today for an old one with several names
 	err = Compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
-		if same && !d.LeftOut && !d.Old.IsDir() && d.Old.Nlink > 1 {
-			if linked[d.Old.Ino] = cmp.Or(linked[d.Old.Ino], d.New.Ino); linked[d.Old.Ino] != d.New.Ino {
-				left.Add(d.Path + " (a copy, not a hard link)")
-			}
-		}
 		switch {
+		case d.relinked && d.Old.Nlink > 1:
+			left.Add(d.Path + " (a copy, not a hard link)")
+		case d.relinked:
+			left.Add(d.Path + " (a hard link, not a separate file)")
 		case d.missed(v, snapshot):
 			left.Add(d.Path)
 		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out

@@ -185,3 +185,41 @@ func TestQuotaAndConversionChangeNoFile(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoreTellsEqualFilesFromHardLinks(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		top := a.mkdir(dfs.RootIno, "top")
+		target := &adminpb.Target{Folder: uint64(top)}
+		equal := func(name string) dfs.Ino {
+			ino := a.create(top, name)
+			a.set(ino, client.SetAttr{Mtime: &dfs.Time{Sec: 1}})
+			return ino
+		}
+		restore := func(number uint64, linked bool) {
+			t.Helper()
+			if plan := c.plan(target, number); strings.Count(plan, "changed") != 1 || strings.Contains(plan, "outside") {
+				t.Errorf("the plan: %q", plan)
+			}
+			c.ok(c.restore("/top", number))
+			is(a, "one file", a.find(top, "x") == a.find(top, "y"), linked)
+			is(a, "the second plan", c.plan(target, number), "")
+			a.lists(top, "x", "y")
+		}
+		x, _ := equal("x"), equal("y")
+		two := c.snapshot("two")
+		a.unlink(top, "y")
+		a.link(x, top, "y")
+		one := c.snapshot("one")
+		restore(two, false)
+		restore(one, true)
+		is(a, "the original", a.find(top, "x"), x)
+
+		a.unlink(top, "x")
+		a.unlink(top, "y")
+		a.link(equal("x"), top, "y") // no snapshot has this file
+		restore(two, false)
+		restore(one, true)
+		c.sound()
+	})
+}
