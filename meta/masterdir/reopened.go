@@ -19,7 +19,7 @@ type Reopened struct {
 	Keys     []string // the names of access keys
 	LostKeys []string // those whose secrets another authority has sealed
 	Buckets  []string // those with a policy or an ACL
-	Blocked  []string // of these, the ones that the restore has closed to the public
+	Blocked  []string // the buckets that the restore has closed to the public
 }
 
 // survey fills the lists, and returns the changes that block public access. Gateways reconnect before an admin can look.
@@ -37,11 +37,14 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 	})
 	_ = v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		b := &metapb.Bucket{}
-		if proto.Unmarshal(e.Value, b) == nil && len(b.Settings[object.PolicySetting])+len(b.Settings["acl"]) > 0 {
+		if proto.Unmarshal(e.Value, b) != nil {
+			return true, nil
+		}
+		if len(b.Settings[object.PolicySetting])+len(b.Settings["acl"]) > 0 {
 			r.Buckets = append(r.Buckets, b.Name)
-			if next, changed := blocked(e, b); changed {
-				r.Blocked, ops = append(r.Blocked, b.Name), append(ops, &meta.PutEntries{Entries: []meta.Entry{next}})
-			}
+		}
+		if next, changed := blocked(e, b); changed { // any bucket may have objects with public ACLs
+			r.Blocked, ops = append(r.Blocked, b.Name), append(ops, &meta.PutEntries{Entries: []meta.Entry{next}})
 		}
 		return true, nil
 	})
@@ -63,7 +66,9 @@ func blocked(e meta.Entry, b *metapb.Bucket) (_ meta.Entry, changed bool) {
 		return e, false
 	}
 	block.IgnorePublicAcls, block.RestrictPublicBuckets = true, true
-	e.Revision++
+	if e.Revision++; b.Settings == nil {
+		b.Settings = map[string][]byte{}
+	}
 	text, err := xml.Marshal(block)
 	if b.Settings[setting], b.Revision = text, e.Revision; err == nil {
 		e.Value, err = proto.Marshal(b)
