@@ -37,19 +37,21 @@ const (
 // view is small, because the kernel may know millions of inodes.
 type view struct {
 	sizes
-	quiet   time.Duration // by clock: the end of the last disturbance, or the time of the clean reply
-	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
-	wrote   time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
-	rights  Rights        // of the last reply
-	witness uint32        // a thread that has got a reply since quiet; its next request is later than both
-	writer  uint32        // the thread of the last write
-	busy    uint16        // disturbances under way
-	trust   Trust
-	clean   bool    // a reply has gone out whose request is later than all disturbances
-	short   bool    // the kernel may have a smaller size
-	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
-	written bool    // a write has disturbed it, whose system call may go on for a while after quiet
-	held    bool    // the kernel may have cached something since the last invalidation
+	quiet    time.Duration // by clock: the end of the last disturbance, or the time of the clean reply
+	asked    time.Duration // by clock: the last reply to a request for attributes that were in doubt
+	wrote    time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
+	rights   Rights        // of the last reply
+	witness  uint32        // a thread that has got a reply since quiet; its next request is later than both
+	writer   uint32        // the thread of the last write
+	busy     uint16        // disturbances under way
+	trust    Trust
+	missed   uint8   // replies to other threads since that to the witness
+	clean    bool    // a reply has gone out whose request is later than all disturbances
+	unproven bool    // that reply went to an earlier witness
+	short    bool    // the kernel may have a smaller size
+	refused  [2]bool // since the last disturbance: a read of the end of the file, and one behind it
+	written  bool    // a write has disturbed it, whose system call may go on for a while after quiet
+	held     bool    // the kernel may have cached something since the last invalidation
 }
 
 // transit is the longest time that a request or a reply is taken to be on its way.
@@ -66,23 +68,36 @@ func (v *view) follows(r Request) bool {
 
 // confirm ends the doubt if a request shows that the kernel has taken the clean reply.
 func (v *view) confirm(r Request) {
+	if v.unproven {
+		r.Thread = 0
+	}
 	if v.clean && v.follows(r) {
 		v.trust, v.clean = Sure, false
 	}
 }
 
+// missedMax is how many replies other threads get before one of them becomes the witness.
+const missedMax = 16
+
 // answer notes a reply to a request.
 func (v *view) answer(r Request) {
 	if v.trust != Sure {
 		v.asked = clock(time.Now())
+		if v.missed++; r.Thread == v.witness {
+			v.missed = 0
+		} else if v.missed > missedMax && !v.follows(r) { // the witness may have ended, so this thread takes its place
+			v.missed, v.witness, v.unproven = 0, r.Thread, true
+			return
+		}
 	}
 	switch {
 	case v.trust == Sure:
 		v.witness = r.Thread
 	case v.clean:
 		v.confirm(r)
+		v.unproven = v.unproven && r.Thread != v.witness
 	case v.follows(r):
-		v.clean, v.written, v.witness, v.quiet = true, false, r.Thread, clock(time.Now())
+		v.clean, v.unproven, v.written, v.witness, v.quiet = true, false, false, r.Thread, clock(time.Now())
 	case v.witness == 0:
 		v.witness = r.Thread
 	}

@@ -78,3 +78,19 @@ func TestReadBehindTheEndDisturbsTheReadOfTheEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestDoubtEndsSoonAfterItsWitnessHasGone(t *testing.T) {
+	for replies := range 3 {
+		table, a := &Table{}, &dfs.Attr{Ino: ino, Mode: 0o755}
+		table.Mounted(ino)
+		table.Disturb(ino, func() {})
+		for range replies {
+			table.Tell(a, by(table, 1), leased)
+		}
+		for n := 0; table.Tell(a, by(table, 2), leased) == 0; n++ {
+			if n > missedMax+2 {
+				t.Fatalf("after %d replies to a thread that has ended, the kernel may still cache nothing", replies)
+			}
+		}
+	}
+}
