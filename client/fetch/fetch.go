@@ -157,7 +157,7 @@ func (fr *Fetcher) Cached(parts []Part) bool {
 }
 
 // fetchRecord reads at least [from, to) of a record's payload from the servers. It waits for them
-// if none answers. data begins at off, and is from rpc.Alloc. With doubts it does not wait after ErrLacking.
+// if none answers. data begins at off, and is from rpc.Alloc. With doubts it returns ErrLacking instead.
 func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, doubts bool) (off int, data []byte, err error) {
 	ctx, cancel := wait.Bound(ctx, fr.cfg.OpTimeout)
 	defer cancel()
@@ -167,11 +167,14 @@ func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to i
 			return 0, nil, err
 		}
 		off, data, err = fr.fetchRange(ctx, m, e, from, to)
-		if err == nil || errors.Is(err, ErrGone) || doubts && errors.Is(err, ErrLacking) && ctx.Err() == nil {
+		if err == nil || errors.Is(err, ErrGone) {
 			return off, data, err
 		}
 		if err := fr.cfg.Revocation(); err != nil {
 			return 0, nil, err
+		}
+		if doubts && ctx.Err() == nil {
+			return 0, nil, fmt.Errorf("%w: %w", ErrLacking, err)
 		}
 		if !wait.For(ctx, serverPause) {
 			return 0, nil, fmt.Errorf("chunk %s: %w: %w", e.Chunk, err, context.Cause(ctx))
@@ -246,9 +249,6 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 	}
 	if r.absent == len(all) {
 		return 0, nil, fmt.Errorf("%w: %w", ErrGone, cmp.Or(r.damage, r.err))
-	}
-	if r.absent > 0 && ctx.Err() == nil {
-		return 0, nil, fmt.Errorf("%w: %w", ErrLacking, r.err)
 	}
 	if r.err == nil { // the read was cancelled before a server was asked
 		r.err = cmp.Or(context.Cause(outer), errUnasked)

@@ -105,7 +105,7 @@ func (fr *Fetcher) Stats() Stats {
 // ErrGone says that no server has the bytes: each has answered that they are missing or damaged.
 var ErrGone = errors.New("no server has the bytes")
 
-// ErrLacking says that some servers lack the bytes, and the rest do not answer. The bytes may have moved.
+// ErrLacking says that each server lacks the bytes or does not answer. The bytes may have moved.
 var ErrLacking = errors.New("no server that answers has the bytes")
 
 // Part is a piece of a read that the client has to fetch.

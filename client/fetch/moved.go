@@ -19,7 +19,7 @@ func Follow(ctx context.Context, read func(doubts bool) error, forget func()) er
 	for try := 0; ; try++ {
 		err := read(try == 0)
 		switch {
-		case !errors.Is(err, ErrGone) && (try > 0 || !errors.Is(err, ErrLacking)):
+		case !errors.Is(err, ErrGone) && !errors.Is(err, ErrLacking):
 			return err
 		case try == movedTries:
 			return fmt.Errorf("%w: %w", dfs.EIO, err) // the first errno counts, and a server's is ENOENT

@@ -159,9 +159,6 @@ func (p *pieces) failure(ctx context.Context) error {
 	if p.absent > layout.Parity() {
 		return fmt.Errorf("%w: %d of %d fragments can be read: %w", ErrGone, p.have, layout.Data(), cmp.Or(p.damage, p.err))
 	}
-	if p.absent > 0 && ctx.Err() == nil {
-		return fmt.Errorf("%w: %w", ErrLacking, err)
-	}
 	return err
 }
 

@@ -586,3 +586,34 @@ func TestOldExtentsFailNoReadWhileAServerIsDown(t *testing.T) {
 		}
 	})
 }
+
+// No recall tells a reader of a snapshot that the bytes have moved, and no dead server does.
+func TestOldExtentsFailNoReadWhenTheirOnlyServerIsDown(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u, image := user{t, "A", c.Client()}, content(1, 3<<20)
+		policy := func(text string) {
+			layout, _ := dfs.ParseLayout(text)
+			u.ok("policy", u.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout))
+		}
+		policy("copies=1")
+		u.writeFile("/image", image)
+		c.snapshot("s")
+		var files []*client.File
+		got := make([]byte, dfs.PageBytes)
+		for range 3 {
+			r := user{t, "reader", c.Client()}
+			f := r.open(r.find(r.find(r.find(dfs.RootIno, ".dfs-snapshots"), "s"), "image"), oRead)
+			r.ok("read", errorOf(f.Read(t.Context(), got, 300<<10)))
+			files = append(files, f)
+		}
+		policy("copies=3")
+		c.jobIs(c.startJob("/"), "done")
+		for i, f := range files {
+			server := fmt.Sprint("chunk-", i+1)
+			c.Kill(server)
+			u.ok("read without "+server, errorOf(f.Read(t.Context(), got, 2<<20)))
+			u.same(got, image[2<<20:][:len(got)])
+			c.Restart(server)
+		}
+	})
+}
