@@ -72,6 +72,9 @@ func (r *request) end(status *gofuse.Status) {
 	}
 	r.Cancel()
 	r.facts.Took, r.facts.Errno = time.Since(r.facts.Began), dfs.Errno(*status)
+	if r.op != &r.fs.metrics[opRead] && r.op != &r.fs.metrics[opWrite] { // no thread need wait for those
+		r.fs.views.Answered(r.pid, r.facts.Began.Add(r.facts.Took))
+	}
 	r.op.observe(r.facts.Took, *status)
 	r.fs.client.Activity().End(&r.facts)
 }

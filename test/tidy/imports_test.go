@@ -120,7 +120,7 @@ var table = []row{
 	{"csi/cluster", ". auth csi/kube proto/adminpb proto/authpb internal/adminclient internal/cli internal/disk internal/mountinfo internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
 	{"fuse/internal/device", ". internal/heuristic internal/receipt internal/wait rpc"},
-	{"fuse/internal/view", ". internal/takers"},
+	{"fuse/internal/view", ". internal/takers internal/wait"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
 	{"fuse", ". fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". cmd/dfs/internal/* object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},

@@ -1,9 +1,11 @@
 package view
 
 import (
+	"context"
 	"time"
 
 	"dfs"
+	"dfs/internal/wait"
 )
 
 // sizes bounds the size that the kernel has for a file.
@@ -29,14 +31,27 @@ func (v *view) tellSize(size uint64, certain bool) {
 func (t *Table) Emptied(ino dfs.Ino) { t.edit(ino, func(v *view) { v.tellSize(0, true) }) }
 
 // Grow calls raise if the kernel may have discarded the reply with the size of a file, and returns the result.
-func (t *Table) Grow(ino dfs.Ino, r Request, size uint64, raise func() bool) (raised bool) {
-	short := false
-	if t.edit(ino, func(v *view) { short, v.most = v.short, max(v.most, size) }); short {
-		t.Disturb(ino, func() { raised = raise() })
-		t.edit(ino, func(v *view) { v.short, v.witness = !raised || v.told > size, r.Thread })
+// It waits for a raise that is under way: a second one would disturb the read that follows the first.
+func (t *Table) Grow(ctx context.Context, ino dfs.Ino, r Request, size uint64, raise func() bool) (raised bool) {
+	for {
+		var short, taken bool
+		t.edit(ino, func(v *view) {
+			short, taken = v.short, v.raising
+			v.most, v.raising = max(v.most, size), short || taken
+		})
+		if !short || taken && !wait.For(ctx, raisePoll) {
+			return false
+		}
+		if !taken {
+			break
+		}
 	}
+	t.Disturb(ino, func() { raised = raise() })
+	t.edit(ino, func(v *view) { v.short, v.raising, v.witness = !raised || v.told > size, false, r.Thread })
 	return raised
 }
+
+const raisePoll = 200 * time.Microsecond
 
 // AwaitWrite calls await if a size may come from a write of another thread that has not returned. The kernel raises its own
 // size only then. await reports whether it has seen the end of that write.
@@ -71,7 +86,7 @@ type ShortRead struct {
 // TakesEnd reports whether the kernel will believe a short read that a file ends here. After a disturbance it keeps a larger
 // size, and shows zeros up to it. The mount must then refuse the read, which the kernel repeats. shrinks says that the end may be news.
 func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks bool) {
-	takes = true
+	takes, after := true, t.madeAfter(r)
 	t.edit(ino, func(v *view) {
 		if read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
 			v.most = max(v.most, read.LastPage+1)
@@ -82,7 +97,7 @@ func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks
 		}
 		switch {
 		case v.most <= read.End:
-		case v.busy == 0 && since > 0 && (since > queued || *refused || r.Thread == v.witness):
+		case v.busy == 0 && since > 0 && (since > queued || *refused || r.Thread == v.witness || after > v.quiet):
 			v.most, v.told, shrinks = read.End, min(v.told, read.End), true
 			v.quiet, v.witness, v.clean = clock(time.Now()), 0, false // the new size disturbs the other requests of a read-ahead
 		default:

@@ -11,6 +11,7 @@ import (
 // Table has a view for each inode that the kernel has got from this process. The zero value is empty.
 type Table struct {
 	stripes [64]stripe
+	replies [64]lastReply // by thread; they displace each other
 }
 
 type stripe struct {
@@ -48,6 +49,7 @@ type view struct {
 	missed   uint8   // replies to other threads since that to the witness
 	clean    bool    // a reply has gone out whose request is later than all disturbances
 	unproven bool    // that reply went to an earlier witness
+	raising  bool    // see Grow
 	short    bool    // the kernel may have a smaller size
 	refused  [2]bool // since the last disturbance: a read of the end of the file, and one behind it
 	written  bool    // a write has disturbed it, whose system call may go on for a while after quiet

@@ -94,3 +94,15 @@ func TestDoubtEndsSoonAfterItsWitnessHasGone(t *testing.T) {
 		}
 	}
 }
+
+func TestReadOfAThreadThatWasAnsweredSinceTheDisturbanceIsNotRefused(t *testing.T) {
+	table := &Table{}
+	table.Tell(&dfs.Attr{Ino: ino, Size: 100}, Request{Certain: true}, leased)
+	table.Disturb(ino, func() {})
+	table.Tell(&dfs.Attr{Ino: ino, Size: 10}, by(table, 2), leased) // another thread polls
+	time.Sleep(time.Microsecond)
+	table.Answered(1, time.Now())
+	if takes, _ := table.TakesEnd(ino, Request{Thread: 1, Began: time.Now()}, ShortRead{End: 10, Size: 10}); !takes {
+		t.Error("it is refused")
+	}
+}
