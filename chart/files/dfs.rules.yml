@@ -136,9 +136,9 @@ groups:
         for: 3600s
         labels: {}
         annotations:
-          description: Some data has fewer copies than its policy wants. The servers restore them, the most endangered data first.
+          description: Some data has fewer copies than its policy wants, or a restarted server is still checking that. The servers restore the copies, the most endangered data first.
           next: nothing; if data waits for a server that is down, start that server, or wait until other servers take over (repair-after)
-          summary: Some data has fewer copies than its policy wants
+          summary: Some data has fewer copies than its policy wants, or a restarted server is still checking that
       - alert: DfsServerDown
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_DOWN"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_DOWN"}[1m]))) > 0
         for: 180s
