@@ -78,7 +78,7 @@ func (s *Server) lookAtSpace() {
 		}
 	}
 	s.space.last.Store(free < reserve/spaceLast)
-	masters, roomy := 0, map[dfs.NodeID]bool{}
+	masters, roomy := map[dfs.NodeID]bool{}, 0
 	if g := s.gossipNode(); g != nil {
 		var f gossip.Figures
 		if low {
@@ -90,19 +90,36 @@ func (s *Server) lookAtSpace() {
 			if m.Role != gossip.RoleMaster || s.group.AddrOf(m.ID) == "" {
 				continue
 			}
-			masters++
-			if m.Trouble&gossip.DiskReserve == 0 {
-				roomy[m.ID] = true
+			if masters[m.ID] = true; m.Trouble&gossip.DiskReserve == 0 {
+				roomy++
 			}
 		}
 	}
-	full := low || len(roomy) < masters
-	majority := len(roomy) >= masters/2+1 // else no other leader could let the metadata grow either
+	full := low || roomy < len(masters)
+	if full {
+		roomy += s.addUnannounced(masters)
+	}
+	majority := roomy >= len(masters)/2+1 // else no other leader could let the metadata grow either
 	s.fitness.Set(fitness.FullDisk, low && majority)
 	if full && majority {
 		full = low && !s.fitness.Yield(s.ctx)
 	}
 	s.space.full.Store(full)
+}
+
+// addUnannounced adds the masters that may run although gossip has not announced them, and returns how many. Only a leader
+// knows which of them answer.
+func (s *Server) addUnannounced(masters map[dfs.NodeID]bool) (added int) {
+	ctx, cancel := context.WithTimeout(s.ctx, spaceEvery)
+	defer cancel()
+	peers, _, _ := s.node.Peers(ctx) // without them, gossip decides alone
+	for _, p := range peers {
+		if p.ID != s.id.Node && !masters[p.ID] && (p.Active || !s.node.Status().Leading) {
+			masters[p.ID] = true
+			added++
+		}
+	}
+	return added
 }
 
 // refusal is a change that the state always refuses, and remembers. It replaces a change for which there is no
