@@ -197,7 +197,11 @@ func (w *ward) flip(i int, dir, text string) {
 	w.ok(w.masters[i].node.Compact(1000))
 	time.Sleep(time.Millisecond) // Pebble's compactions end
 	name, data := w.largest(i, dir, text)
-	w.ok(w.disks[i].Flip(name, int64(len(data)/2), 1))
+	at := len(data) / 2
+	if text == ".log" {
+		at = 4096 + 16 // in the first record. The middle may be padding, or a large last record, which a start mends from its twin.
+	}
+	w.ok(w.disks[i].Flip(name, int64(at), 1))
 }
 
 // falsify gives a master a row that the others lack, under a right checksum.

@@ -125,9 +125,8 @@ func TestDamagedRaftLogIsRefused(t *testing.T) {
 	}
 	whole, err := os.ReadFile(logs[0])
 	must(t, err)
-	used := len(bytes.TrimRight(whole, "\x00"))
 	damaged := bytes.Clone(whole)
-	copy(damaged[used/2:], "damage damage damage damage")
+	copy(damaged[4096+8:], "damage") // the first record: a start would mend the last one
 	must(t, os.WriteFile(logs[0], damaged, 0o644))
 	refusal(t, "a damaged Raft log", filepath.Base(logs[0]), append([]string{"dfs-master"}, master.args[1:]...)...)
 	must(t, os.WriteFile(logs[0], whole, 0o644))
