@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -760,6 +761,28 @@ func TestNoSpace(t *testing.T) {
 		}
 		f.Release()
 		eventually(t, 5*time.Second, func() bool { st := fs.Stats(); return st.Inodes == 0 && st.DirtyBytes == 0 })
+	})
+}
+
+// Bytes that nobody waits for any more would fail each later snapshot, and the unmount.
+func TestLastCloseDiscardsWhatIsJustTriedAgain(t *testing.T) {
+	withCluster(t, clusterOptions{}, func(t *testing.T, c *cluster) {
+		fs := c.dial()
+		f := create(t, fs, "x")
+		for _, s := range c.chunks {
+			s.disk.Fail(disk.Rule{Op: disk.OpWrite, Path: fragments, Delay: 50 * time.Millisecond, Err: syscall.ENOSPC})
+		}
+		writeAt(t, f, []byte("one"), 0)
+		if err := f.Fsync(bg, false); !errors.Is(err, dfs.ENOSPC) {
+			t.Fatalf("fsync: %v", err)
+		}
+		for sent := fs.Stats().Append.Records; fs.Stats().Append.Records == sent; {
+			time.Sleep(10 * time.Millisecond)
+		}
+		f.Release()
+		if err := fs.WriteBack(bg); err != nil {
+			t.Error(err)
+		}
 	})
 }
 

@@ -180,6 +180,9 @@ type File struct {
 	doomed  uint64        // +checklocks:a.mu — pieces up to this fail
 	doom    error         // +checklocks:a.mu — with this
 	failing bool          // +checklocks:a.mu — the owner is learning that pieces have failed
+
+	unwanted uint64 // +checklocks:a.mu — pieces up to this do not wait for room
+	discard  error  // +checklocks:a.mu — they fail with this
 }
 
 // Config is what an appender works with.
@@ -407,25 +410,36 @@ func (f *File) wait(ctx context.Context, seq uint64, early bool) (durable bool, 
 	}
 }
 
-// Discard drops the pieces that are not in a record yet. The Owner learns that they have failed
-// with err.
+// Discard drops the pieces that are not in a record yet, and the others if they then find no room.
+// The Owner learns that they have failed with err.
 func (f *File) Discard(err error) {
-	a := f.a
-	a.mu.Lock()
+	f.a.mu.Lock()
+	f.unwanted, f.discard = f.next-1, err
+	report := f.discardLocked()
+	f.a.mu.Unlock()
+	if report != nil {
+		report()
+	}
+}
+
+// discardLocked takes the file's first pieces off the queue, if they are unwanted. Unless report is nil, call it without the lock.
+//
+// +checklocks:f.a.mu
+func (f *File) discardLocked() (report func()) {
 	n := 0
-	for n < len(f.pieces) && f.pieces[n].state == queued {
+	for n < len(f.pieces) && f.pieces[n].state == queued && f.pieces[n].seq <= f.unwanted {
 		n++
 	}
-	gone := slices.Clone(f.pieces[:n])
+	if n == 0 {
+		return nil
+	}
+	gone, err := slices.Clone(f.pieces[:n]), f.discard
 	for _, p := range gone {
-		a.queues[p.Layout].drop(p)
+		f.a.queues[p.Layout].drop(p)
 		p.releaseOwed()
 		p.state = discarded
 	}
-	a.mu.Unlock()
-	if n > 0 {
-		a.finish(f, gone, func() { f.owner.Failed(gone, err) })
-	}
+	return func() { f.a.finish(f, gone, func() { f.owner.Failed(gone, err) }) }
 }
 
 // finish calls notify, which reports the file's first pieces to their owner, and then drops them.

@@ -314,7 +314,12 @@ func (a *Appender) obstacleLocked(layout dfs.Layout, acting []dfs.NodeID, now ti
 func (a *Appender) fullLocked(l *layoutQueue, now time.Time) {
 	l.fullUntil = now.Add(fullPause)
 	l.trouble = "no space left on the chunk servers"
-	for _, p := range l.queue {
+	for _, p := range slices.Clone(l.queue) {
+		if f := p.file; p == f.pieces[0] && !p.acked { // fsync has promised the bytes of an acknowledged piece
+			if report := f.discardLocked(); report != nil {
+				a.wg.Go(report)
+			}
+		}
 		p.file.changed.Wake()
 	}
 }
