@@ -27,11 +27,15 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 	asked := 0
 	for end := time.Now().Add(kernel.CoverMax); time.Now().Before(end); {
 		l.Mu.Lock()
-		n := l.Entry(in.ino)
+		n, queues := l.Entry(in.ino), false
 		switch {
-		case n == nil || n.Stripes != nil || !l.Valid():
+		case !l.Valid() || n != nil && n.Stripes != nil:
+		case n == nil && l.Acquiring[in.ino] == 0: // else the turn that is on its way serves this read too
+			if queues = asked < coverAsks; queues {
+				l.Acquiring[in.ino]++
+			}
 		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
-		case n.Recalled() && n.Parts == nil || in.pages.Writes > 0:
+		case n == nil || n.Recalled() && n.Parts == nil || in.pages.Writes > 0:
 			bounded, cancel := context.WithDeadline(ctx, end)
 			_ = l.WaitLocked(bounded)
 			cancel()
@@ -46,12 +50,16 @@ func (fs *FS) coverRead(ctx context.Context, in *inode, u *kernel.PageUse, state
 			return true, nil
 		}
 		l.Mu.Unlock()
-		if asked > 0 {
+		if asked > 0 && !queues {
 			if err := wait.Pause(ctx, min(coverPause, time.Duration(asked)*coverQuickly)); err != nil {
 				return false, err
 			}
 		}
-		if asked < coverAsks || fs.cfg.Restrict&dfs.ReadOnly != 0 {
+		if queues {
+			if err := fs.awaitReadTurn(ctx, in.ino); err != nil {
+				return false, err
+			}
+		} else if asked < coverAsks || fs.cfg.Restrict&dfs.ReadOnly != 0 {
 			if _, err := fs.GetAttr(ctx, in.ino); err != nil {
 				return false, err
 			}
@@ -114,8 +122,9 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 		if err != nil {
 			return 0, err
 		}
+		done := in.fs.ahead.ReadInTurn(in.ino)
 		n, err := f.Read(ctx, p, off)
-		if err != nil || !covered || try >= readTries || in.fs.kernel.ReplyToRead(&in.pages, u) {
+		if done(); err != nil || !covered || try >= readTries || in.fs.kernel.ReplyToRead(&in.pages, u) {
 			if r, is := ctx.(kernelRead); is && err == nil && n < len(p) && !r.TakesEnd(in.ino, off+int64(n), f.KnownSize(), off+int64(len(p))) {
 				u.Refused = true
 				return 0, dfs.Errno(syscall.EINTR)

@@ -81,7 +81,7 @@ type recall struct {
 	downgrade bool // the client keeps the lease as a shared one
 	sameBytes bool // the change leaves the bytes as they are
 	queued    bool // another client waits for a turn
-	acquired  bool // the leader has granted it to a request for the exclusive lease
+	acquired  bool // the leader has granted it to a request for a turn
 
 	lease *lease.Entry
 	in    *inode // nil: no file is open, and no bytes are uncommitted

@@ -4,8 +4,11 @@ import (
 	"context"
 	"time"
 
+	"dfs"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // How long a recall waits for other things than programs.
@@ -21,7 +24,7 @@ func (r *recall) finishTurn() {
 	defer l.Mu.Unlock()
 	awaited := l.Acquiring[r.ino] > 0
 	r.awaitGrant()
-	if n := l.Entry(r.ino); n != nil && n.Writes() {
+	if n := l.Entry(r.ino); n != nil && (n.Writes() || r.acquired) {
 		fs.advice.Recalled(r.ino, awaited)
 	}
 	for left := fs.ahead.TurnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.ahead.TurnLeft(r.ino, r.queued) {
@@ -31,7 +34,27 @@ func (r *recall) finishTurn() {
 	}
 }
 
-// awaitGrant waits for the reply with an exclusive lease that the leader has recalled already, because the next client waits.
+// awaitReadTurn requests a shared lease behind the clients that wait to write. The caller has counted it in Table.Acquiring.
+func (fs *FS) awaitReadTurn(ctx context.Context, ino dfs.Ino) error {
+	l := fs.leases
+	defer l.EndAcquiring(ino)
+	at, reply, err := queue.AskFlushed(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+		return &metapb.GetAttrRequest{Session: session, Ino: uint64(ino), ReadTurn: true}
+	})
+	if err != nil {
+		return err
+	}
+	attr := rpc.AttrFromProto(reply.Attr)
+	fs.noteAttr(attr)
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if l.CacheTurn(at, reply.Leases, &attr) {
+		fs.advice.ReadContested(ino)
+	}
+	return nil
+}
+
+// awaitGrant waits for the reply with a lease that the leader has recalled already, because the next client waits.
 //
 // +checklocks:r.fs.leases.Mu
 func (r *recall) awaitGrant() {

@@ -14,7 +14,7 @@ import (
 // returnWait is how long a session's turn waits for the lease that the session is returning.
 const returnWait = 20 * time.Millisecond
 
-// waiter is a request in the queue for an exclusive lease.
+// waiter is a request in the queue for a turn.
 type waiter struct {
 	first wait.News // it is the first now
 }
@@ -48,6 +48,22 @@ func (t *Table) Acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino)
 		}
 	}
 	return nil, nil
+}
+
+// ReadInTurn is Read for a session that needs the lease. Read passes the queue of writers, and gets none while they wait.
+func (t *Table) ReadInTurn(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
+	leave, err := t.enqueue(ctx, session, ino)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	leases, err := t.Read(ctx, session, ino)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.leaseLocked(session, ino); h != nil && len(leases) > 0 {
+		h.acquired = true
+	}
+	return leases, err
 }
 
 // enqueue waits until the sessions that asked earlier have had the exclusive lease. The next one recalls it right after

@@ -140,3 +140,25 @@ func TestManyLeasesMakeTheLeaderAskForUnusedOnes(t *testing.T) {
 		}
 	})
 }
+
+func TestReaderInTheQueueGetsALeaseBetweenWriters(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt := newTable(t, 1, 2, 3, 4)
+		read(t, lt, 1)
+		for _, id := range []dfs.SessionID{2, 3} {
+			begins(func() { _, _ = lt.ReadInTurn(t.Context(), id, 7) })()
+		}
+		wrote := begins(func() { _, _ = lt.Acquire(t.Context(), 4, 7) })
+		wrote()
+		answer(t, lt, 1)
+		for _, id := range []dfs.SessionID{2, 3, 1} {
+			if wrote() || mode(lt, id) != "shared" {
+				t.Fatalf("session %d has %q", id, mode(lt, id))
+			}
+			answer(t, lt, id)
+		}
+		if !wrote() {
+			t.Error("the writer still waits")
+		}
+	})
+}

@@ -85,6 +85,16 @@ func (s *Server) leaseNothing(ctx context.Context, session uint64, ino dfs.Ino) 
 	return l, nil, l.leases.AwaitDowngrade(ctx, dfs.SessionID(session), ino)
 }
 
+// leaseInTurn is leaseToRead behind the sessions that wait for the exclusive lease.
+func (s *Server) leaseInTurn(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
+	l, err := s.servingInode(ctx, session, ino)
+	if err != nil {
+		return nil, nil, err
+	}
+	leases, err := l.leases.ReadInTurn(ctx, dfs.SessionID(session), ino)
+	return l, leases, err
+}
+
 // leaseToChange is leaseToRead with the exclusive lease, or with one on stripes, which may be nil.
 func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino, stripes *metapb.Stripes) (*leadership, []*metapb.Lease, error) {
 	l, err := s.servingInode(ctx, session, ino)
@@ -215,6 +225,8 @@ func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*meta
 		lease = func(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
 			return s.leaseToChange(ctx, session, ino, nil)
 		}
+	} else if req.ReadTurn {
+		lease = s.leaseInTurn
 	}
 	l, leases, err := lease(ctx, req.Session, dfs.Ino(req.Ino))
 	if err != nil {

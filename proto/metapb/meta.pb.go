@@ -5050,12 +5050,13 @@ func (x *LookupReply) GetTrash() TrashTakes {
 type GetAttrRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
-	NamesOf       uint64                 `protobuf:"varint,2,opt,name=names_of,json=namesOf,proto3" json:"names_of,omitempty"` // serial of the lease on this folder that the session returned with keeps_names
-	Turn          bool                   `protobuf:"varint,3,opt,name=turn,proto3" json:"turn,omitempty"`                      // the session is about to change the inode: it waits for the exclusive lease, as by Acquire
-	Snapshot      bool                   `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`              // the inode is in a snapshot, and the session wants the lease on all of that: see dfs.SnapshotLease
-	Awaits        []byte                 `protobuf:"bytes,5,opt,name=awaits,proto3" json:"awaits,omitempty"`                   // with names_of: programs only poll for this absent name, so the leader may hold the request until it changes
-	Expects       bool                   `protobuf:"varint,6,opt,name=expects,proto3" json:"expects,omitempty"`                // with awaits: the last name that they polled for has just come, so the leader may hold it longer
-	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`               // the session that gets leases; 0: none
+	NamesOf       uint64                 `protobuf:"varint,2,opt,name=names_of,json=namesOf,proto3" json:"names_of,omitempty"`    // serial of the lease on this folder that the session returned with keeps_names
+	Turn          bool                   `protobuf:"varint,3,opt,name=turn,proto3" json:"turn,omitempty"`                         // the session is about to change the inode: it waits for the exclusive lease, as by Acquire
+	Snapshot      bool                   `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                 // the inode is in a snapshot, and the session wants the lease on all of that: see dfs.SnapshotLease
+	Awaits        []byte                 `protobuf:"bytes,5,opt,name=awaits,proto3" json:"awaits,omitempty"`                      // with names_of: programs only poll for this absent name, so the leader may hold the request until it changes
+	Expects       bool                   `protobuf:"varint,6,opt,name=expects,proto3" json:"expects,omitempty"`                   // with awaits: the last name that they polled for has just come, so the leader may hold it longer
+	ReadTurn      bool                   `protobuf:"varint,7,opt,name=read_turn,json=readTurn,proto3" json:"read_turn,omitempty"` // the session needs a shared lease: it waits in the queue of Acquire, where a plain read would pass without one
+	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                  // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5128,6 +5129,13 @@ func (x *GetAttrRequest) GetAwaits() []byte {
 func (x *GetAttrRequest) GetExpects() bool {
 	if x != nil {
 		return x.Expects
+	}
+	return false
+}
+
+func (x *GetAttrRequest) GetReadTurn() bool {
+	if x != nil {
+		return x.ReadTurn
 	}
 	return false
 }
@@ -9609,14 +9617,15 @@ const file_meta_proto_rawDesc = "" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x16\n" +
 	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12\x12\n" +
 	"\x04rest\x18\x05 \x01(\fR\x04rest\x12-\n" +
-	"\x05trash\x18\b \x01(\x0e2\x17.dfs.meta.v1.TrashTakesR\x05trash\"\xb9\x01\n" +
+	"\x05trash\x18\b \x01(\x0e2\x17.dfs.meta.v1.TrashTakesR\x05trash\"\xd6\x01\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x19\n" +
 	"\bnames_of\x18\x02 \x01(\x04R\anamesOf\x12\x12\n" +
 	"\x04turn\x18\x03 \x01(\bR\x04turn\x12\x1a\n" +
 	"\bsnapshot\x18\x04 \x01(\bR\bsnapshot\x12\x16\n" +
 	"\x06awaits\x18\x05 \x01(\fR\x06awaits\x12\x18\n" +
-	"\aexpects\x18\x06 \x01(\bR\aexpects\x12\x18\n" +
+	"\aexpects\x18\x06 \x01(\bR\aexpects\x12\x1b\n" +
+	"\tread_turn\x18\a \x01(\bR\breadTurn\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xa9\x01\n" +
 	"\fGetAttrReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +

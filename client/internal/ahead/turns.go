@@ -13,10 +13,10 @@ import (
 // +checklocks:p.Leases.Mu
 func (p *Follower) TurnLeft(ino dfs.Ino, queued bool) time.Duration {
 	n := p.Leases.Entry(ino)
-	if n == nil || !n.Writes() || n.Recalled() {
+	if n == nil || n.Recalled() {
 		return 0
 	}
-	return p.Advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
+	return p.Advice.TurnLeft(ino, predict.Holder{File: n.Leaf, Shared: !n.Writes(), Busy: n.Pins > 0 || n.Busy > 0, Queued: queued})
 }
 
 // HoldTurn counts the time until done as a use of the turn on a folder, or on the folder that a file has come with.
@@ -25,7 +25,19 @@ func (p *Follower) HoldTurn(ino dfs.Ino) (done func()) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	n := l.Entry(ino)
-	end := p.Advice.Hold(ino, n != nil && n.Leaf)
+	return p.locked(p.Advice.Hold(ino, n != nil && n.Leaf))
+}
+
+// ReadInTurn counts the time until done as a use of the turn on a file.
+func (p *Follower) ReadInTurn(ino dfs.Ino) (done func()) {
+	p.Leases.Mu.Lock()
+	defer p.Leases.Mu.Unlock()
+	return p.locked(p.Advice.Reading(ino))
+}
+
+// locked wraps a function of the advisor, which may be nil.
+func (p *Follower) locked(end func()) func() {
+	l := p.Leases
 	if end == nil {
 		return func() {}
 	}

@@ -45,7 +45,23 @@ func (l *Table) PinAcquired(at RequestTime, granted []*metapb.Lease, attr *dfs.A
 	return pinned
 }
 
-// EndAcquiring ends a request for an exclusive lease, which Table.Acquiring has counted.
+// CacheTurn takes over the reply to a request for a turn to read. It reports whether other clients want that lease.
+//
+// +checklocks:l.Mu
+func (l *Table) CacheTurn(at RequestTime, granted []*metapb.Lease, attr *dfs.Attr) (contested bool) {
+	for _, g := range granted {
+		at := l.clock.grantTime(dfs.Ino(g.Ino), g.Serial, at)
+		if g.Ino == 0 {
+			l.revokedLocked(at)
+		} else if n := l.CacheLeaseLocked(at, g); n != nil && n.covers(at) {
+			n.cacheAttr(attr)
+			contested = g.Contested && !n.Writes()
+		}
+	}
+	return contested
+}
+
+// EndAcquiring ends a request for a turn, which Table.Acquiring has counted.
 func (l *Table) EndAcquiring(ino dfs.Ino) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()

@@ -21,7 +21,7 @@ const (
 	turnFiles   = 4                      // so few files of a turn go with the folder
 )
 
-// turn is the first moments of an exclusive lease that other clients want too. To pass a lease on costs as much as
+// turn is the first moments of a lease that other clients want too. To pass a lease on costs as much as
 // hundreds of changes in memory. So a recall waits while a program makes one change after the other.
 // A program that waits for another mount makes no change, so a client whose programs were idle during the last recalls
 // answers at once.
@@ -33,6 +33,8 @@ type turn struct {
 	waiting int           // requests under way for the program that has the turn
 	asked   time.Time     // since then
 	waited  time.Duration // for earlier requests
+	reads   int           // of pages, under way
+	shared  bool          // it was granted for reads
 	wanted  bool          // a recall is under way
 	changed bool          // a name has changed
 	placed  bool          // the last change has put one of a few files into place
@@ -73,6 +75,33 @@ func (a *Advisor) Contested(ino dfs.Ino, polled bool) {
 	}
 }
 
+// ReadContested begins a turn under a shared lease. A recall drops the kernel's pages, so without one a reader beside a
+// busy writer would fetch the same bytes again and again.
+func (a *Advisor) ReadContested(ino dfs.Ino) {
+	if a.Contested(ino, false); a.HasTurns(ino) {
+		a.turnOf(ino).shared = true
+	}
+}
+
+// Reading keeps the turn on a file going until done, which is nil without a turn. The first read does not count for turnMax.
+func (a *Advisor) Reading(ino dfs.Ino) (done func()) {
+	t := a.turnOf(ino)
+	if t == nil {
+		return nil
+	}
+	var first func()
+	if t.reads++; t.asked.IsZero() && t.shared {
+		first = a.Hold(ino, false)
+	}
+	return func() {
+		if t.reads--; first != nil {
+			first()
+		} else if t.shared || t.wanted {
+			a.Used(ino)
+		}
+	}
+}
+
 // Used notes that a program changes an inode, or waits to do so. That keeps its turn going.
 func (a *Advisor) Used(ino dfs.Ino) {
 	if t := a.turnOf(ino); t != nil {
@@ -101,7 +130,7 @@ func (a *Advisor) TurnWithin(ino dfs.Ino, d time.Duration) bool {
 	return t != nil && time.Since(t.began) < d
 }
 
-// Recalled notes the recall of an exclusive lease. awaited says that a program is still waiting for that lease.
+// Recalled notes the recall of a lease with turns. awaited says that a program is still waiting for that lease.
 func (a *Advisor) Recalled(ino dfs.Ino, awaited bool) {
 	if t := a.turnOf(ino); t != nil && !t.wanted {
 		t.wanted = true
@@ -159,8 +188,9 @@ func (a *Advisor) TakePassed(folder dfs.Ino) (files []dfs.Ino) {
 	return files
 }
 
-// Holder says how an exclusive lease is used.
+// Holder says how a lease is used.
 type Holder struct {
+	Shared bool
 	File   bool
 	Busy   bool // a change is under way
 	Queued bool // the other client wants a turn, and not just one call
@@ -180,7 +210,7 @@ func (t *turn) named(ino dfs.Ino) {
 // TurnLeft returns how long a recall waits before it looks again; not positive: the turn is over.
 func (a *Advisor) TurnLeft(ino dfs.Ino, h Holder) time.Duration {
 	t := a.turnOf(ino)
-	if t == nil {
+	if t == nil || h.Shared && !t.shared {
 		return 0
 	}
 	left, idle := turnBrief-time.Since(t.began), turnPause
@@ -188,7 +218,7 @@ func (a *Advisor) TurnLeft(ino dfs.Ino, h Holder) time.Duration {
 		left = turnMax - t.age()
 	}
 	switch {
-	case h.Busy || t.waiting > 0:
+	case h.Busy || t.waiting > 0 || t.reads > 0:
 		return min(left, turnIdle)
 	case t.wanted && a.idle > turnsInVain:
 		return 0
