@@ -88,7 +88,7 @@ func (r *request) awaitWrite(ino dfs.Ino) bool {
 	ctx, cancel := context.WithTimeout(r, statPatience)
 	defer cancel()
 	r.fs.passLock(ctx, r.fs.node(ino))
-	return true
+	return ctx.Err() == nil
 }
 
 func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {

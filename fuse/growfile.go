@@ -23,7 +23,7 @@ const (
 // growFile raises the kernel's size of a file, if that may be behind. It reports whether it has.
 func (r *request) growFile(ino dfs.Ino, size uint64) bool {
 	fs := r.fs
-	return size > 0 && fs.views.Grow(r, ino, r.seen(), size, func() bool {
+	return size > 0 && fs.views.Grow(r, ino, size, func() bool {
 		msg := device.Notification(notifyStore)
 		msg = binary.NativeEndian.AppendUint64(msg, fs.node(ino))
 		msg = binary.NativeEndian.AppendUint64(msg, size-1)

@@ -24,6 +24,9 @@ func (v *view) tellSize(size uint64, certain bool) {
 		v.sizes, v.short = sizes{size, size, size}, false
 		return
 	}
+	if size < v.told {
+		v.proof = proof{}
+	}
 	v.sizes, v.short = sizes{size, max(size, v.most), min(size, v.done)}, v.short || size > v.told
 }
 
@@ -32,7 +35,7 @@ func (t *Table) Emptied(ino dfs.Ino) { t.edit(ino, func(v *view) { v.tellSize(0,
 
 // Grow calls raise if the kernel may have discarded the reply with the size of a file, and returns the result.
 // It waits for a raise that is under way: a second one would disturb the read that follows the first.
-func (t *Table) Grow(ctx context.Context, ino dfs.Ino, r Request, size uint64, raise func() bool) (raised bool) {
+func (t *Table) Grow(ctx context.Context, ino dfs.Ino, size uint64, raise func() bool) (raised bool) {
 	for {
 		var short, taken bool
 		t.edit(ino, func(v *view) {
@@ -47,7 +50,7 @@ func (t *Table) Grow(ctx context.Context, ino dfs.Ino, r Request, size uint64, r
 		}
 	}
 	t.Disturb(ino, func() { raised = raise() })
-	t.edit(ino, func(v *view) { v.short, v.raising, v.witness = !raised || v.told > size, false, r.Thread })
+	t.edit(ino, func(v *view) { v.short, v.raising = !raised || v.told > size, false })
 	return raised
 }
 
@@ -84,11 +87,12 @@ type ShortRead struct {
 }
 
 // TakesEnd reports whether the kernel will believe a short read that a file ends here. After a disturbance it keeps a larger
-// size, and shows zeros up to it. The mount must then refuse the read, which the kernel repeats. shrinks says that the end may be news.
+// size, and shows zeros up to it. The mount must then refuse the read; the kernel repeats it once if it was a read-ahead.
+// shrinks says that the end may be news.
 func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks bool) {
 	takes, after := true, t.madeAfter(r)
 	t.edit(ino, func(v *view) {
-		if read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
+		if t.confirm(v, r); read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
 			v.most = max(v.most, read.LastPage+1)
 		}
 		since, refused := clock(r.Began)-v.quiet, &v.refused[0]
@@ -97,9 +101,9 @@ func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks
 		}
 		switch {
 		case v.most <= read.End:
-		case v.busy == 0 && since > 0 && (since > queued || *refused || r.Thread == v.witness || after > v.quiet):
+		case v.busy == 0 && since > 0 && (since > queued || *refused || after > v.quiet):
 			v.most, v.told, shrinks = read.End, min(v.told, read.End), true
-			v.quiet, v.witness, v.clean = clock(time.Now()), 0, false // the new size disturbs the other requests of a read-ahead
+			v.quiet, v.proof = clock(time.Now()), proof{} // the new size disturbs the other requests of a read-ahead
 		default:
 			takes, *refused = false, true
 		}

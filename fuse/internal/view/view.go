@@ -38,22 +38,25 @@ const (
 // view is small, because the kernel may know millions of inodes.
 type view struct {
 	sizes
-	quiet    time.Duration // by clock: the end of the last disturbance, or the time of the clean reply
-	asked    time.Duration // by clock: the last reply to a request for attributes that were in doubt
-	wrote    time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
-	rights   Rights        // of the last reply
-	witness  uint32        // a thread that has got a reply since quiet; its next request is later than both
-	writer   uint32        // the thread of the last write
-	busy     uint16        // disturbances under way
-	trust    Trust
-	missed   uint8   // replies to other threads since that to the witness
-	clean    bool    // a reply has gone out whose request is later than all disturbances
-	unproven bool    // that reply went to an earlier witness
-	raising  bool    // see Grow
-	short    bool    // the kernel may have a smaller size
-	refused  [2]bool // since the last disturbance: a read of the end of the file, and one behind it
-	written  bool    // a write has disturbed it, whose system call may go on for a while after quiet
-	held     bool    // the kernel may have cached something since the last invalidation
+	proof   proof
+	quiet   time.Duration // by clock: the end of the last disturbance
+	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
+	wrote   time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
+	rights  Rights        // of the last reply
+	writer  uint32        // the thread of the last write
+	busy    uint16        // disturbances under way
+	trust   Trust
+	raising bool    // see Grow
+	short   bool    // the kernel may have a smaller size
+	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
+	written bool    // a write has disturbed it, whose system call may go on for a while after quiet
+	held    bool    // the kernel may have cached something since the last invalidation
+}
+
+// proof is the replies that the kernel will take, because their requests were made after the last disturbance.
+type proof struct {
+	at          time.Duration // by clock, of the first; 0: there is none
+	first, last uint32        // their threads. The first may end, and the last changes with each reply
 }
 
 // transit is the longest time that a request or a reply is taken to be on its way.
@@ -63,45 +66,28 @@ var epoch = time.Now()
 
 func clock(t time.Time) time.Duration { return t.Sub(epoch) }
 
-// follows reports whether a request was made after v.quiet.
-func (v *view) follows(r Request) bool {
-	return v.busy == 0 && (r.Thread != 0 && r.Thread == v.witness && !v.written || clock(r.Began)-v.quiet > transit)
+// doubted reports whether the kernel may have other rights than in the last reply, or a larger size.
+func (v *view) doubted() bool { return v.trust != Sure || v.most > v.told }
+
+// confirm ends the doubt if a request shows that the kernel has taken a reply of the proof.
+func (t *Table) confirm(v *view, r Request) {
+	p := v.proof
+	if p.at == 0 || v.busy > 0 || r.Began.IsZero() {
+		return
+	}
+	if (r.Thread == p.first || r.Thread == p.last) && t.madeAfter(r) >= p.at || clock(r.Began)-p.at > transit {
+		v.trust, v.most, v.proof = Sure, v.told, proof{}
+	}
 }
 
-// confirm ends the doubt if a request shows that the kernel has taken the clean reply.
-func (v *view) confirm(r Request) {
-	if v.unproven {
-		r.Thread = 0
+// answer notes a reply to a request for attributes that are in doubt.
+func (t *Table) answer(v *view, r Request) {
+	v.asked = clock(time.Now())
+	if undisturbed := t.madeAfter(r) > v.quiet && !v.written || clock(r.Began)-v.quiet > transit; !undisturbed || v.busy > 0 {
+		return
 	}
-	if v.clean && v.follows(r) {
-		v.trust, v.clean = Sure, false
-	}
-}
-
-// missedMax is how many replies other threads get before one of them becomes the witness.
-const missedMax = 16
-
-// answer notes a reply to a request.
-func (v *view) answer(r Request) {
-	if v.trust != Sure {
-		v.asked = clock(time.Now())
-		if v.missed++; r.Thread == v.witness {
-			v.missed = 0
-		} else if v.missed > missedMax && !v.follows(r) { // the witness may have ended, so this thread takes its place
-			v.missed, v.witness, v.unproven = 0, r.Thread, true
-			return
-		}
-	}
-	switch {
-	case v.trust == Sure:
-		v.witness = r.Thread
-	case v.clean:
-		v.confirm(r)
-		v.unproven = v.unproven && r.Thread != v.witness
-	case v.follows(r):
-		v.clean, v.unproven, v.written, v.witness, v.quiet = true, false, false, r.Thread, clock(time.Now())
-	case v.witness == 0:
-		v.witness = r.Thread
+	if v.written, v.proof.last = false, r.Thread; v.proof.at == 0 {
+		v.proof.at, v.proof.first = v.asked, r.Thread
 	}
 }
 
@@ -137,21 +123,22 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v, known := s.of[a.Ino]
+	t.confirm(&v, r)
 	switch {
 	case !known && r.Certain:
 		v.quiet = clock(time.Now()) - 2*transit
 	case !known: // a takeover has invalidated it
 		v = view{quiet: clock(time.Now()), trust: Inherited, held: true}
 	case r.Certain:
-		v.trust, v.clean = Sure, false
+		v.trust, v.proof = Sure, proof{}
 	case v.rights != RightsOf(a) && v.rights != Rights{}:
-		v.trust, v.clean = Changed, false
+		v.trust, v.proof = Changed, proof{}
 	}
 	v.tellSize(a.Size, r.Certain)
-	if v.rights = RightsOf(a); !r.Began.IsZero() {
-		v.answer(r)
+	if v.rights = RightsOf(a); v.doubted() && !r.Began.IsZero() {
+		t.answer(&v, r)
 	}
-	if v.trust == Sure || v.written { // beside a writer the doubt may never end, and each write invalidates the reply anyway
+	if !v.doubted() || v.written { // beside a writer the doubt may never end, and each write invalidates the reply anyway
 		// Even a reply that is not kept must be discarded once it is old: it would displace the reply to a later call.
 		keep, v.held = valid(a), true
 	}
@@ -188,8 +175,8 @@ func (t *Table) Of(ino dfs.Ino, r Request) (rights Rights, trust Trust) {
 	if !known {
 		return Rights{}, Inherited
 	}
-	if v.trust != Sure && !r.Began.IsZero() {
-		v.confirm(r)
+	if v.doubted() {
+		t.confirm(&v, r)
 		s.of[ino] = v
 	}
 	return v.rights, v.trust
@@ -238,7 +225,7 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 		if end >= v.most {
 			v.wrote = v.quiet
 		}
-		v.written, v.witness, v.sizes = true, thread, sizes{max(v.told, end), max(v.most, end), v.done}
+		v.written, v.told, v.most = true, max(v.told, end), max(v.most, end)
 	})
 }
 
@@ -246,7 +233,8 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 func (v *view) end(counted bool) {
 	now := clock(time.Now())
 	v.written = v.written && now-v.quiet < transit
-	if v.quiet, v.witness, v.clean, v.refused = now, 0, false, [2]bool{}; counted && v.busy > 0 {
+	v.quiet, v.proof, v.refused = now, proof{}, [2]bool{}
+	if counted && v.busy > 0 {
 		v.busy--
 	}
 }
