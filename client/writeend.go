@@ -6,7 +6,6 @@ import (
 
 	"dfs"
 	"dfs/client/internal/data"
-	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
 	"dfs/internal/receipt"
 )
@@ -31,10 +30,9 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 	if f.appended = end + int64(n); off != end {
 		in.fs.kernel.Disown(in.ino)
 		in.strayed.Store(true)
-	}
-	if whole := data.WholePages(data.Span{From: off, To: off + int64(n)}); off != end && !w.Direct && whole.From < whole.To && in.fs.kernel.Present() && in.mapped(false) {
-		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.
-		in.fs.kernel.DropPages(&in.pages, whole, kernel.CoverMax)
+		if !w.Direct && in.fs.kernel.Present() && in.mapped(false) {
+			in.fs.kernel.DropStray(&in.pages, data.Span{From: off, To: off + int64(n)})
+		}
 	}
 	return n, kill, err
 }

@@ -15,6 +15,7 @@ import (
 	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/device"
 	"dfs/fuse/internal/view"
+	"dfs/internal/openfile"
 	"dfs/internal/takers"
 	"dfs/internal/wait"
 )
@@ -67,6 +68,8 @@ type fileSystem struct {
 
 	lookups  lookups
 	takers   takers.Set
+	tailers  takers.Set // see sharedlog.go
+	opened   openfile.Files
 	folders  folderAttrs
 	places   places
 	moved    movedFolders
@@ -86,6 +89,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 	fs := &fileSystem{
 		RawFileSystem: gofuse.NewDefaultRawFileSystem(),
 		client:        cfg.FS,
+		opened:        openfile.Of(cfg.FS),
 		root:          cfg.Root,
 		restrict:      cfg.Restrict,
 		logger:        cfg.Logger.With("mountpoint", cfg.Mountpoint),

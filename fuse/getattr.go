@@ -63,32 +63,39 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 		fs.expireListing(attr.Ino)
 	}
 	keep = fs.keepFor(&attr, r.seen())
+	told := time.Now()
 	// A new size costs the kernel this reply, so new permissions go first.
 	if attr.IsFile() && !attr.Ino.IsHidden() && (byHandle || fs.trust(attr.Ino) != view.Changed) {
-		err = fs.client.ShowFile(r, &attr, r.growFile)
+		err = fs.opened.Show(r, &attr, r.growFile)
+		r.awaitAppend(attr.Ino)
 	}
 	if attr.IsFile() && !byHandle {
 		fs.views.AwaitWrite(attr.Ino, r.pid, attr.Size, func() bool { return r.awaitWrite(attr.Ino) })
 	}
-	return attr, keep, err
+	return attr, max(0, keep-time.Since(told)), err
 }
 
-// statPatience is how long a stat waits for a write.
-const statPatience = time.Second
+// callPatience is how long a request waits for another thread's system call.
+const callPatience = time.Second
 
 // awaitWrite holds back the size of a file that programs here read and write, until the write under way has returned. A program
 // that mapped the file up to that size would else get SIGBUS. Other calls than stat may hold the inode's lock themselves.
 func (r *request) awaitWrite(ino dfs.Ino) bool {
-	if !r.fs.client.ReadBesideWriter(ino) {
+	if !r.fs.readBesideWriter(ino) {
 		return false
 	}
 	if call, _ := procfs.Call(r.pid); call != unix.SYS_FSTAT && call != unix.SYS_NEWFSTATAT && call != unix.SYS_STATX {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(r, statPatience)
+	ctx, cancel := context.WithTimeout(r, callPatience)
 	defer cancel()
 	r.fs.passLock(ctx, r.fs.node(ino))
 	return ctx.Err() == nil
+}
+
+func (fs *fileSystem) readBesideWriter(ino dfs.Ino) bool {
+	use := fs.opened.UseOf(ino)
+	return use.Read && use.Mirrored
 }
 
 func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {

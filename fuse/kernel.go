@@ -157,7 +157,7 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, r view.Request) time.Duration {
 		return 0
 	}
 	t := fs.noteReply(a, r)
-	if a.IsFile() && !r.Certain && fs.views.Growing(a.Ino, r.Thread) && fs.client.ReadBesideWriter(a.Ino) {
+	if a.IsFile() && !r.Certain && fs.views.Growing(a.Ino, r.Thread) && fs.readBesideWriter(a.Ino) {
 		fs.invalidateAttr(a.Ino) // dropping the last page races with the next append, and a reader would get zeros in its place
 		return 0
 	}

@@ -58,4 +58,5 @@ func inFault(thread uint32) bool {
 var readCalls = []int{
 	unix.SYS_READ, unix.SYS_PREAD64, unix.SYS_READV, unix.SYS_PREADV, unix.SYS_PREADV2,
 	unix.SYS_SENDFILE, unix.SYS_SPLICE, unix.SYS_COPY_FILE_RANGE, unix.SYS_IO_SUBMIT, unix.SYS_IO_URING_ENTER,
+	3, 145, 180, // read, readv and pread64 of 32-bit programs, on x86 and ARM
 }

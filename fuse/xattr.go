@@ -72,6 +72,9 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	if err := r.recheckXattr(ino, name, access.Read); err != nil {
 		return 0, r.status(err)
 	}
+	if name == dfs.XattrCapability && len(dest) == 0 {
+		r.beginAppend(ino)
+	}
 	if !isACL(name) {
 		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
 		if name == xattrSELinux && errors.Is(err, dfs.ENODATA) && !hasSELinux() {

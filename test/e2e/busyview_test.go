@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -111,6 +112,36 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 		}
 		if all, err := os.ReadFile(a.dir + "/both"); !bytes.HasPrefix(all, got) {
 			t.Errorf("the reader has got other records than the log has: %v", err)
+		}
+	})
+	t.Run("log that was open before", func(t *testing.T) {
+		_, reader := openOn(t, a, b, "tailed", "")
+		var records atomic.Int64
+		for _, m := range []*mount{a, b} {
+			log, err := os.OpenFile(m.dir+"/tailed", os.O_WRONLY|os.O_APPEND, 0)
+			must(t, err)
+			t.Cleanup(func() { must(t, log.Close()) })
+			spin(t, 1, func(int) error {
+				time.Sleep(rand.N(15 * time.Millisecond))
+				_, err := fmt.Fprintf(log, "%99d\n", records.Add(1))
+				return err
+			})
+		}
+		var got []byte
+		for part := make([]byte, 1<<16); len(got) < 30_000 && !t.Failed(); time.Sleep(100 * time.Microsecond) {
+			n, _ := reader.Read(part)
+			got = append(got, part[:n]...)
+		}
+		all, err := os.ReadFile(a.dir + "/tailed")
+		must(t, err)
+		wrong := 0
+		for at := 0; at < 30_000 && !t.Failed(); at += 100 {
+			if !bytes.Equal(got[at:at+100], all[at:at+100]) {
+				wrong++
+			}
+		}
+		if wrong > 1 { // an append waits only a second for a starved reader
+			t.Errorf("the reader has got %d records that the log does not have there", wrong)
 		}
 	})
 	t.Run("own writer", func(t *testing.T) {

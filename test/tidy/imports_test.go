@@ -33,6 +33,7 @@ var table = []row{
 	{"internal/budget internal/pace", "internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
+	{"internal/openfile", "."},
 	{"internal/takers", ". internal/procfs internal/wait"},
 	{"internal/mounthost", ". client client/diskcache client/journal fuse internal/garbage internal/input internal/clock internal/disk internal/mountinfo internal/supervisor internal/wait"},
 	{"internal/access object", "."},
@@ -89,7 +90,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait internal/pace"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/heuristic internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/openfile internal/heuristic internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/internal/life", "client/journal internal/activity internal/clock internal/wait"},
 	{"client/internal/data", ". client/append client/journal internal/budget proto/metapb rpc internal/order"},
 	{"client/internal/estate", ". client/internal/data client/internal/kernel client/internal/lease client/internal/life client/internal/loss client/internal/queue client/internal/session client/journal internal/receipt proto/metapb rpc"},
@@ -122,7 +123,7 @@ var table = []row{
 	{"fuse/internal/device", ". internal/heuristic internal/receipt internal/wait rpc"},
 	{"fuse/internal/view", ". internal/takers internal/wait"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
-	{"fuse", ". fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". internal/openfile fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". cmd/dfs/internal/* object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

@@ -13,6 +13,7 @@ const (
 	DropMax     = 5 * time.Second        // a lease is held back for it; the leader ends a session that holds one back for 30 s
 	DropDetach  = 500 * time.Millisecond // the same when all leases go, because all programs wait then
 	dropAlone   = 2 * time.Millisecond   // for a page that a write may have locked
+	dropEvicted = 50 * time.Millisecond  // for a page that a write has locked only if the kernel has evicted it
 	dropLate    = 300 * time.Microsecond // after a new request has come, before pages are dropped again; twice as long each time
 	dropLateMax = 20 * time.Millisecond
 	DropMany    = 4 // files at once
@@ -62,6 +63,21 @@ func (k *Cache) DropPages(g *PageGuard, within data.Span, patience time.Duration
 		case <-t.C:
 		}
 		return true
+	}
+}
+
+// DropStray drops the pages into which the kernel has copied an append that belongs further back, before its size covers them.
+// Those are the pages that the append fills, and those that were read before. Any other stays empty, and is locked until the reply.
+func (k *Cache) DropStray(g *PageGuard, copied data.Span) {
+	if whole := data.WholePages(copied); whole.From < whole.To {
+		k.DropPages(g, whole, CoverMax)
+	}
+	read := copied.Pages()
+	k.leases.Mu.Lock()
+	read.To = min(read.To, g.readTo)
+	k.leases.Mu.Unlock()
+	if read.From < read.To {
+		k.DropPages(g, read, dropEvicted)
 	}
 }
 

@@ -29,6 +29,7 @@ type PageGuard struct {
 	emptied uint64      // filled+1 when the kernel last dropped them all
 	dropped time.Time   // when the kernel was last made to drop pages
 	reread  []data.Span // pages that it may have read again since
+	readTo  int64       // no read has filled a page from here on, since that was dropped
 	Loose   loosePages
 }
 
@@ -118,6 +119,9 @@ func (g *PageGuard) drop(within data.Span) {
 	if within == data.Everything {
 		g.dropped = time.Now()
 	}
+	if within.To >= g.readTo {
+		g.readTo = min(g.readTo, within.Pages().From)
+	}
 	g.reread = slices.DeleteFunc(g.reread, within.Pages().Contains)
 }
 
@@ -172,6 +176,9 @@ func (g *PageGuard) remove(u *PageUse) {
 	}
 	if u.Kind == pageRead {
 		g.read(u.Pages())
+	}
+	if u.Got != nil {
+		g.readTo = max(g.readTo, u.Pages().To)
 	}
 	for _, o := range g.uses {
 		switch {

@@ -20,6 +20,7 @@ func (v *view) tellSize(size uint64, certain bool) {
 	if size > v.most && v.busy == 0 || certain {
 		v.wrote = 0
 	}
+	v.appends.end = min(v.appends.end, size)
 	if certain {
 		v.sizes, v.short = sizes{size, size, size}, false
 		return

@@ -38,6 +38,7 @@ const (
 // view is small, because the kernel may know millions of inodes.
 type view struct {
 	sizes
+	appends appends
 	proof   proof
 	quiet   time.Duration // by clock: the end of the last disturbance
 	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
@@ -225,6 +226,7 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 		if end >= v.most {
 			v.wrote = v.quiet
 		}
+		v.appends.end, v.appends.latest.Begun = end, false
 		v.written, v.told, v.most = true, max(v.told, end), max(v.most, end)
 	})
 }
