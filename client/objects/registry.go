@@ -51,7 +51,7 @@ func (s *Store) registered(ctx context.Context, name registered) (*metapb.Regist
 func (s *Store) AccessKey(ctx context.Context, id string) (*metapb.AccessKey, error) {
 	reply, err := s.registered(ctx, registered{accessKey: id})
 	k := reply.GetAccessKey()
-	if k == nil || s.cluster().Revoked(object.Serial(k.Id, k.Made)) { // after a restore, the map learns of a removal without a recall
+	if k == nil || s.fs.ClusterMap().Revoked(object.Serial(k.Id, k.Made)) { // after a restore, the map learns of a removal without a recall
 		return nil, err
 	}
 	return k, err

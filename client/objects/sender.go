@@ -56,7 +56,7 @@ func (w *sender) submit(off int64, buf *appender.Buffer, more bool) uint64 {
 
 // wait waits until the leader has the pieces up to seq.
 func (w *sender) wait(ctx context.Context, seq uint64) error {
-	defer w.store.activity.Wait(ctx, activity.Chunks).End()
+	defer w.store.fs.Activity().Wait(ctx, activity.Chunks).End()
 	ctx, cancel := w.store.link.Bound(ctx)
 	defer cancel()
 	for full := false; ; full = true {

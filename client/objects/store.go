@@ -24,7 +24,6 @@ import (
 	"dfs"
 	"dfs/client"
 	appender "dfs/client/append"
-	"dfs/internal/activity"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -44,8 +43,6 @@ const movedTries = 32
 type Store struct {
 	fs       *client.FS
 	link     client.Gateway
-	cluster  func() *dfs.ClusterMap
-	activity *activity.Recorder
 	app      *appender.Appender
 	convoys  convoys
 	stock    chan struct{} // has an element for each large block in use
@@ -58,7 +55,7 @@ type Store struct {
 
 // Start begins to use a client, right after its Dial. Close the store before the client.
 func Start(fs *client.FS) *Store {
-	s := &Store{fs: fs, link: fs.Gateway(), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
+	s := &Store{fs: fs, link: fs.Gateway(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
 	s.app = s.link.StartAppender(s.commit)
 	s.convoys.push = s.app.Push
 	return s
