@@ -11,7 +11,8 @@ import (
 // kernelFiles is an FS as package fuse sees it.
 type kernelFiles struct{ fs *FS }
 
-func init() { openfile.Of = func(fs any) openfile.Files { return kernelFiles{fs.(*FS)} } }
+// OpenFiles is for package fuse. Its result is internal, and may change in any release.
+func (fs *FS) OpenFiles() openfile.Files { return kernelFiles{fs} }
 
 // Show implements openfile.Files.
 func (k kernelFiles) Show(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, size uint64) bool) error {

@@ -15,7 +15,6 @@ import (
 	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/device"
 	"dfs/fuse/internal/view"
-	"dfs/internal/openfile"
 	"dfs/internal/takers"
 	"dfs/internal/wait"
 )
@@ -68,8 +67,6 @@ type fileSystem struct {
 
 	lookups  lookups
 	takers   takers.Set
-	tailers  takers.Set // see sharedlog.go
-	opened   openfile.Files
 	folders  folderAttrs
 	places   places
 	moved    movedFolders
@@ -89,7 +86,6 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 	fs := &fileSystem{
 		RawFileSystem: gofuse.NewDefaultRawFileSystem(),
 		client:        cfg.FS,
-		opened:        openfile.Of(cfg.FS),
 		root:          cfg.Root,
 		restrict:      cfg.Restrict,
 		logger:        cfg.Logger.With("mountpoint", cfg.Mountpoint),

@@ -66,7 +66,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	told := time.Now()
 	// A new size costs the kernel this reply, so new permissions go first.
 	if attr.IsFile() && !attr.Ino.IsHidden() && (byHandle || fs.trust(attr.Ino) != view.Changed) {
-		err = fs.opened.Show(r, &attr, r.growFile)
+		err = fs.client.OpenFiles().Show(r, &attr, r.growFile)
 		r.awaitAppend(attr.Ino)
 	}
 	if attr.IsFile() && !byHandle {
@@ -94,7 +94,7 @@ func (r *request) awaitWrite(ino dfs.Ino) bool {
 }
 
 func (fs *fileSystem) readBesideWriter(ino dfs.Ino) bool {
-	use := fs.opened.UseOf(ino)
+	use := fs.client.OpenFiles().UseOf(ino)
 	return use.Read && use.Mirrored
 }
 

@@ -18,6 +18,7 @@ import (
 	"dfs/client"
 	"dfs/fuse/internal/device"
 	"dfs/fuse/internal/view"
+	"dfs/internal/takers"
 )
 
 // kernelCache invalidates the kernel's caches. The kernel caches attributes, names and pages as long as the
@@ -37,7 +38,8 @@ type kernelCache struct {
 	names atomic.Bool   // the kernel can expire a name; else it caches none
 	drops chan struct{} // has one value for each invalidation of pages under way
 
-	inherited sync.Map // by inode: a channel that is closed when the pages from before a takeover are gone
+	tailers   takers.Set // see sharedlog.go
+	inherited sync.Map   // by inode: a channel that is closed when the pages from before a takeover are gone
 
 	server *gofuse.Server
 	mu     sync.Mutex

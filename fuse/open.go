@@ -100,7 +100,7 @@ func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, 
 		// The kernel does not cache the bytes, so several programs can write to the file at once.
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO | gofuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
-	if flags&unix.O_ACCMODE == unix.O_RDONLY && fs.opened.UseOf(f.Ino()).Strayed && fs.kernel.server.KernelSettings().Flags64()&gofuse.CAP_DIRECT_IO_ALLOW_MMAP != 0 {
+	if flags&unix.O_ACCMODE == unix.O_RDONLY && fs.client.OpenFiles().UseOf(f.Ino()).Strayed && fs.kernel.server.KernelSettings().Flags64()&gofuse.CAP_DIRECT_IO_ALLOW_MMAP != 0 {
 		// The pages may have a local record in place of another mount's, so this reader bypasses them. The appends cannot:
 		// even on a single mount, a reader would then race with the new size, and get zeros.
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO

@@ -43,11 +43,11 @@ func (r *request) TakesEnd(ino dfs.Ino, end, size, askedTo int64) bool {
 	if shrinks && r.pid != 0 && procfs.IsOurs() {
 		r.fs.takers.Add(r.pid, r.unique, ino) // the thread may set the size only when it runs again
 	}
-	return takes || inFault(r.pid)
+	return takes || outsideRead(r.pid) // a mapped page has zeros behind the end anyway, and a refusal would be SIGBUS
 }
 
-// inFault reports whether a thread waits for a mapped page. That has zeros behind the end anyway, and a refusal would be SIGBUS.
-func inFault(thread uint32) bool {
+// outsideRead reports whether a thread is seen to wait in a page fault, or in a system call that is no read.
+func outsideRead(thread uint32) bool {
 	call, err := procfs.Read(thread, "syscall")
 	number, _, _ := strings.Cut(string(call), " ")
 	n, unknown := strconv.Atoi(number) // "running" is no number

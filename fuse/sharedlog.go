@@ -14,19 +14,19 @@ import (
 
 // isTailed reports whether programs here both read a file and append to it.
 func (fs *fileSystem) isTailed(ino dfs.Ino) bool {
-	use := fs.opened.UseOf(ino)
+	use := fs.client.OpenFiles().UseOf(ino)
 	return use.Read && use.Appended
 }
 
 // beginAppend waits for the reads under way, and makes later ones ask first.
 func (r *request) beginAppend(ino dfs.Ino) {
-	if !r.fs.opened.UseOf(ino).Appended || !r.fs.views.BeginAppend(ino, r.pid) || !r.fs.isTailed(ino) {
+	if !r.fs.client.OpenFiles().UseOf(ino).Appended || !r.fs.views.BeginAppend(ino, r.pid) || !r.fs.isTailed(ino) {
 		return
 	}
 	r.fs.invalidateAttr(ino)
 	ctx, cancel := context.WithTimeout(r, callPatience)
 	defer cancel()
-	r.fs.tailers.Wait(ctx, ino)
+	r.fs.kernel.tailers.WaitUnless(ctx, ino, outsideRead)
 }
 
 // awaitAppend holds back a file's attributes until the append under way has returned. The kernel then discards them.
@@ -38,13 +38,13 @@ func (r *request) awaitAppend(ino dfs.Ino) {
 	defer cancel()
 	for {
 		if r.pid != 0 && procfs.IsOurs() {
-			r.fs.tailers.Add(r.pid, r.unique, ino) // first, so that an append which begins from here on finds it
+			r.fs.kernel.tailers.Add(r.pid, r.unique, ino) // first, so that an append which begins from here on finds it
 		}
 		call, _ := r.fs.views.LatestAppend(ino)
 		if !call.Begun || call.Thread == r.pid && r.pid != 0 || ctx.Err() != nil {
 			return
 		}
-		r.fs.tailers.Remove(r.pid)
+		r.fs.kernel.tailers.Remove(r.pid)
 		r.fs.passLock(ctx, r.fs.node(ino))
 		r.fs.views.EndAppend(ino, call)
 	}

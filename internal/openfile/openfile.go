@@ -25,6 +25,3 @@ type Files interface {
 	// client may have extended it, it then calls grow, which reports whether it has raised the kernel's size.
 	Show(ctx context.Context, a *dfs.Attr, grow func(ino dfs.Ino, size uint64) bool) error
 }
-
-// Of returns the Files of a *client.FS. Package client sets it.
-var Of func(client any) Files

@@ -338,3 +338,37 @@ func TestWriterLoadsWhatItHasWritten(t *testing.T) {
 	close(stop)
 	readers.Wait()
 }
+
+func TestReaderOfPagesTakesTurnsWithBusyWriters(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		const pages = 20
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		a := user{t, "A", c.Client()}
+		f := a.file(dfs.RootIno, "busy")
+		a.syncs(f, make([]byte, pages*pageBytes), 0)
+		reader := boot(a, f.Ino())
+		busy, stop := context.WithCancel(t.Context())
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		defer stop()
+		for range 3 {
+			w := user{t, "writer", c.Client()}
+			file := w.open(f.Ino(), oRDWR)
+			writers.Go(func() {
+				for ; busy.Err() == nil; time.Sleep(time.Millisecond / 2) {
+					w.put(file, []byte{1}, 0)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		for page := range int64(pages) {
+			reader.load(page * pageBytes)
+			time.Sleep(time.Millisecond / 2)
+		}
+		if took := time.Since(began); took > 300*time.Millisecond {
+			t.Errorf("the reader took %v, longer than two rounds of turns", took)
+		}
+	})
+}

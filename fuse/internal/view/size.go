@@ -93,7 +93,7 @@ type ShortRead struct {
 func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks bool) {
 	takes, after := true, t.madeAfter(r)
 	t.edit(ino, func(v *view) {
-		if t.confirm(v, r); read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
+		if t.confirm(v, r); v.trust != Sure && read.LastPage > read.Size { // the kernel asks only for pages within its size, which an earlier process may have told it
 			v.most = max(v.most, read.LastPage+1)
 		}
 		since, refused := clock(r.Began)-v.quiet, &v.refused[0]

@@ -2,10 +2,10 @@ package view
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 )
 
 const ino = 7
@@ -28,7 +28,7 @@ func ask(table *Table, a *dfs.Attr, thread uint32) (kept bool) {
 // inBubble runs a test with a clock that only the test moves.
 func inBubble(t *testing.T, test func(*testing.T)) {
 	defer func(real time.Time) { epoch = real }(epoch)
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		epoch = time.Now().Add(-time.Hour)
 		test(t)
 	})
