@@ -107,7 +107,7 @@ func (a *Authority) Sign(public ed25519.PublicKey, i Identity) ([]byte, error) {
 		return nil, fmt.Errorf("a public key of %d bytes: want %d", len(public), ed25519.PublicKeySize)
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: i.String()}, SerialNumber: serial(),
+		Subject: i.subject(), SerialNumber: serial(),
 		NotBefore: validity[0], NotAfter: validity[1],
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 		DNSNames: []string{i.String()}, URIs: i.rights(),

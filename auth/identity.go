@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"math"
 	"net/url"
@@ -59,6 +60,7 @@ type Identity struct {
 	Restrict dfs.Restrictions // what a mount may not do
 	Area     dfs.Ino          // a mount sees nothing outside this folder; 0: it sees everything
 	Node     string           // the name of a node. Its Area is the folder of its controller, and opens nothing
+	Ends     int64            // of its lifetime, in seconds since 1970; 0: never. Only the leader compares it with a clock
 }
 
 // CheckNode refuses a text that cannot name a node.
@@ -83,10 +85,21 @@ const (
 	restrictKey = "restrict"
 	areaKey     = "area"
 	nodeKey     = "node"
+	endsPrefix  = "ends="
 )
 
 // common returns the name that all daemons of a cluster have, for programs that compare names, such as Prometheus.
 func common(c dfs.ClusterID) string { return fmt.Sprintf("%016x.%s", uint64(c), domain) }
+
+// subject has the end of the lifetime too, because restored metadata may not know it. Older versions would refuse it among
+// the rights.
+func (i Identity) subject() pkix.Name {
+	name := pkix.Name{CommonName: i.String()}
+	if i.Ends != 0 {
+		name.OrganizationalUnit = []string{endsPrefix + strconv.FormatInt(i.Ends, 10)}
+	}
+	return name
+}
 
 // rights returns the rights of a mount as a URI, which is nil for all rights.
 func (i Identity) rights() []*url.URL {
@@ -122,6 +135,13 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 		return bad("this is not a name of dfs")
 	}
 	i := Identity{ID: id, Role: role, Cluster: dfs.ClusterID(cluster)}
+	for _, unit := range c.Subject.OrganizationalUnit {
+		if text, is := strings.CutPrefix(unit, endsPrefix); is {
+			if i.Ends, err = strconv.ParseInt(text, 10, 64); err != nil {
+				return bad("its lifetime cannot be read")
+			}
+		}
+	}
 	for _, u := range c.URIs {
 		if u.Scheme != domain || u.Opaque != rightsPath {
 			return bad("it has rights that this version does not know")

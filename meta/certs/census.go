@@ -32,6 +32,13 @@ func (c census) take(ctx context.Context) error {
 	if !s.cfg.KeepsUnknown() { // a node that the list lacks has ended (see CheckListed), and must not show as valid again
 		maps.DeleteFunc(met, func(who auth.Identity, _ string) bool { return who.Role == auth.Node })
 	}
+	defer func() { // only now can endExpired find the entries
+		for who := range met {
+			if who.Ends != 0 {
+				c.l.noLifetimes.Store(false)
+			}
+		}
+	}()
 	for more := true; more; {
 		err := c.l.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
 			all, err := c.working(v, m, met)
@@ -77,7 +84,7 @@ func (c census) working(v meta.View, m *dfs.ClusterMap, met map[auth.Identity]st
 			name = x.Name
 		}
 		all[who.ID] = &authpb.Certificate{
-			Id: who.ID, Role: uint32(who.Role), Name: []byte(name), Host: []byte(host), Restrict: uint32(who.Restrict), Area: uint64(who.Area), Made: now,
+			Id: who.ID, Role: uint32(who.Role), Name: []byte(name), Host: []byte(host), Restrict: uint32(who.Restrict), Area: uint64(who.Area), Made: now, Ends: who.Ends,
 		}
 		if who.Area != 0 {
 			all[who.ID].Path = fmt.Appendf(nil, "inode %d", who.Area)

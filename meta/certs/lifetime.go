@@ -3,7 +3,9 @@ package certs
 import (
 	"context"
 
+	"dfs/auth"
 	"dfs/proto/authpb"
+	"dfs/rpc"
 )
 
 // endExpired revokes the certificates whose lifetime is over. The leader decides by the cluster's time, so a machine with
@@ -25,4 +27,13 @@ func (l *Leader) endExpired(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// CheckLifetime holds off a caller that endExpired should have revoked by now. After a restore, the leader learns of a
+// certificate only at its first use, which may be long after its end.
+func (s *Service) CheckLifetime(caller auth.Identity) error {
+	if caller.Ends != 0 && s.cfg.Leader() != nil && s.group.Guard().Passed(caller.Ends+int64(refusalsEvery.Seconds())) {
+		return rpc.Unavailable("the lifetime of this certificate is over")
+	}
+	return nil
 }

@@ -137,7 +137,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	if c.Ends != 0 {
 		l.noLifetimes.Store(false)
 	}
-	signed, err := authority.Sign(req.PublicKey, auth.Identity{ID: c.Id, Role: role, Cluster: s.group.Cluster(), Restrict: dfs.Restrictions(c.Restrict), Area: dfs.Ino(c.Area)})
+	signed, err := authority.Sign(req.PublicKey, auth.Identity{ID: c.Id, Role: role, Cluster: s.group.Cluster(), Restrict: dfs.Restrictions(c.Restrict), Area: dfs.Ino(c.Area), Ends: c.Ends})
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -184,7 +184,7 @@ func (s *Service) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb.Jo
 	}); err != nil {
 		return nil, err
 	}
-	who.Restrict, who.Area = dfs.Restrictions(c.Restrict), dfs.Ino(c.Area)
+	who.Restrict, who.Area, who.Ends = dfs.Restrictions(c.Restrict), dfs.Ino(c.Area), c.Ends
 	certificate, err := authority.Sign(public, who)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

@@ -83,11 +83,7 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 
 // mayIssue refuses an admin whose certificate has a lifetime, because a token or another certificate would outlive it.
 func (s *Service) mayIssue(ctx context.Context) error {
-	var c *authpb.Certificate
-	if err := s.group.Read(ctx, func(v meta.View) (err error) { c, err = certificate(v, rpc.Identity(ctx).ID); return err }); err != nil {
-		return err
-	}
-	if c.GetEnds() != 0 {
+	if rpc.Identity(ctx).Ends != 0 {
 		return status.Error(codes.PermissionDenied, "a certificate with a lifetime cannot make tokens or certificates: ask an admin without one, or run this as root on a master's machine")
 	}
 	return s.genuine(ctx)

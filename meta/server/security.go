@@ -37,7 +37,7 @@ func (g guard) Open() bool { return g.s.certs.Open() }
 func (g guard) Revoked(caller auth.Identity) bool { return g.s.mapNow().Revoked(caller.ID) }
 
 func (g guard) Admit(caller auth.Identity, method string, req any) error {
-	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.checkFolder(caller, method, req)); err != nil || !caller.Role.IsClient() {
+	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.s.certs.CheckLifetime(caller), g.checkFolder(caller, method, req)); err != nil || !caller.Role.IsClient() {
 		return err
 	}
 	if r, ok := req.(interface{ GetSession() uint64 }); ok {

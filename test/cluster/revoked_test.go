@@ -171,6 +171,8 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 	backup := c.backup()
 	late, err := c.join(auth.Mount, once)
 	c.ok(err)
+	guest, err := c.join(auth.Admin, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Admin)}, Uses: 1, Lifetime: 3600}))
+	c.ok(err)
 	authority, err := disk.Load(disk.OS(), filepath.Join(c.masters[0].dir, "authority.pem"), auth.DecodeAuthority)
 	c.ok(err)
 	c.removeAccessKey(key)
@@ -233,6 +235,12 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 			}
 			return errors.Join(fs.WriteFile(t.Context(), root, "/"+name, []byte(name), 0o644), fs.Close())
 		})
+	}
+	asGuest := authpb.NewAuthClient(c.leaderFor(auth.NewRing(guest)))
+	refuses(t, errorOf(asGuest.NewToken(t.Context(), &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Admin)}})), codes.PermissionDenied, "with a lifetime")
+	list, err := asGuest.List(t.Context(), &authpb.ListRequest{})
+	if c.ok(err); !slices.ContainsFunc(list.Certificates, func(x *authpb.Certificate) bool { return x.Id == guest.ID && x.Ends != 0 }) {
+		t.Error("a certificate has lost its lifetime")
 	}
 	if _, err := c.join(auth.Mount, once); err == nil {
 		t.Error("a token admits a second program after the restore")

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/adminclient"
+	"dfs/internal/disk"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -111,6 +113,19 @@ func TestTokensBoundLifetimesAndMasters(t *testing.T) {
 		}
 		if errorOf(c.dialAs(brief)) == nil {
 			t.Error("an expired certificate opens a session")
+		}
+		authority, err := disk.Load(c.masters[0].fs, filepath.Join(c.masters[0].dir, "authority.pem"), auth.DecodeAuthority)
+		c.ok(err)
+		time.Sleep(2 * time.Minute)
+		unknown := brief.Identity // as after a restore
+		unknown.ID++
+		forgotten, err := authority.Issue(unknown)
+		c.ok(err)
+		if errorOf(c.dialAs(forgotten)) == nil {
+			t.Error("an expired certificate that the list lacks opens a session")
+		}
+		if time.Sleep(time.Minute); !c.isRevoked(unknown.ID) {
+			t.Error("an expired certificate that the list lacks is not revoked")
 		}
 		guest, err := c.join(auth.Admin, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Admin)}, Uses: 1, Lifetime: 90}))
 		c.ok(err)
