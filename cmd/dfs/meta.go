@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -374,6 +376,9 @@ func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	}
 	if buckets := c.Reopened.Blocked; len(buckets) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "public access to these buckets is blocked until you run 'aws s3api delete-public-access-block --bucket NAME': %s\n", cli.Printable(strings.Join(buckets, ", ")))
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Reopened.Tightened)) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "public access to %s is blocked until you put its own block back: aws s3api put-public-access-block --bucket %[1]s --public-access-block-configuration %s\n", cli.Printable(name), c.Reopened.Tightened[name])
 	}
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")

@@ -2,6 +2,7 @@ package masterdir
 
 import (
 	"encoding/xml"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -19,7 +20,9 @@ type Reopened struct {
 	Keys     []string // the names of access keys
 	LostKeys []string // those whose secrets another authority has sealed
 	Buckets  []string // those with a policy or an ACL
-	Blocked  []string // the buckets that the restore has closed to the public
+	Blocked  []string // the buckets that the restore has closed to the public, and that had no block
+
+	Tightened map[string]string // those that had a weaker block, with that block as the AWS CLI takes it
 }
 
 // survey fills the lists, and returns the changes that block public access. Gateways reconnect before an admin can look.
@@ -35,6 +38,7 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 		}
 		return true, nil
 	})
+	r.Tightened = map[string]string{}
 	_ = v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		b := &metapb.Bucket{}
 		if proto.Unmarshal(e.Value, b) != nil {
@@ -43,8 +47,14 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 		if len(b.Settings[object.PolicySetting])+len(b.Settings["acl"]) > 0 {
 			r.Buckets = append(r.Buckets, b.Name)
 		}
-		if next, changed := blocked(e, b); changed { // any bucket may have objects with public ACLs
-			r.Blocked, ops = append(r.Blocked, b.Name), append(ops, &meta.PutEntries{Entries: []meta.Entry{next}})
+		next, before, changed := blocked(e, b) // any bucket may have objects with public ACLs
+		if !changed {
+			return true, nil
+		}
+		if ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{next}}); before == "" {
+			r.Blocked = append(r.Blocked, b.Name)
+		} else {
+			r.Tightened[b.Name] = before
 		}
 		return true, nil
 	})
@@ -54,16 +64,21 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 	return ops
 }
 
-// blocked returns the entry of a bucket with S3's public access block, which gateways of all versions obey.
-func blocked(e meta.Entry, b *metapb.Bucket) (_ meta.Entry, changed bool) {
+// blocked returns the entry of a bucket with S3's public access block, which gateways of all versions obey, and the
+// block that it had before.
+func blocked(e meta.Entry, b *metapb.Bucket) (_ meta.Entry, before string, changed bool) {
 	const setting = "block"
 	var block struct {
 		XMLName xml.Name `xml:"PublicAccessBlockConfiguration"`
 
 		BlockPublicAcls, IgnorePublicAcls, BlockPublicPolicy, RestrictPublicBuckets bool
 	}
-	if xml.Unmarshal(b.Settings[setting], &block) == nil && block.IgnorePublicAcls && block.RestrictPublicBuckets {
-		return e, false
+	if xml.Unmarshal(b.Settings[setting], &block) == nil {
+		if block.IgnorePublicAcls && block.RestrictPublicBuckets {
+			return e, "", false
+		}
+		before = fmt.Sprintf("BlockPublicAcls=%t,IgnorePublicAcls=%t,BlockPublicPolicy=%t,RestrictPublicBuckets=%t",
+			block.BlockPublicAcls, block.IgnorePublicAcls, block.BlockPublicPolicy, block.RestrictPublicBuckets)
 	}
 	block.IgnorePublicAcls, block.RestrictPublicBuckets = true, true
 	if e.Revision++; b.Settings == nil {
@@ -73,5 +88,5 @@ func blocked(e meta.Entry, b *metapb.Bucket) (_ meta.Entry, changed bool) {
 	if b.Settings[setting], b.Revision = text, e.Revision; err == nil {
 		e.Value, err = proto.Marshal(b)
 	}
-	return e, err == nil && len(e.Value) <= meta.EntryBytesMax
+	return e, before, err == nil && len(e.Value) <= meta.EntryBytesMax
 }
