@@ -39,6 +39,7 @@ func Period(text string, now time.Time) (begin, end time.Time, err error) {
 var (
 	longAgo     = regexp.MustCompile(`^(\d{1,4}) *(MONTH|YEAR)S?( AGO)?$`)
 	halfDay     = regexp.MustCompile(`\b(1[0-2]|0?[1-9])(:\d\d(?::\d\d)?)? *([AP])M\b`)
+	fraction    = regexp.MustCompile(`[.,]\d{1,9}`) // of a second
 	zoneLetters = regexp.MustCompile(`\d +([A-Z]{3,5})$`)
 	dateOutput  = regexp.MustCompile(`^[A-Z]{3} ([A-Z]{3} +\d+) (\d\d:\d\d:\d\d) (\S+) (\d{4})$`) // of date(1)
 )
@@ -129,6 +130,9 @@ func offsetOf(letters string, now time.Time) (offset string, known bool) {
 // dateAndTime reads a date with a time right behind it.
 func dateAndTime(text string, zone *time.Location) (t time.Time, unit time.Duration, ok bool) {
 	for layout, unit := range map[string]time.Duration{"15:04": time.Minute, "15:04:05": time.Second} {
+		for range strings.TrimLeft(fraction.FindString(text), ".,") {
+			unit /= 10
+		}
 		for _, offset := range []string{"Z07:00", "Z0700"} {
 			if t, err := time.Parse(time.DateOnly+layout+offset, text); err == nil {
 				return t, unit, true

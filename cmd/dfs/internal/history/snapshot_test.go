@@ -17,3 +17,14 @@ func TestRepeatedRestoreDoesNotPickItsUndoSnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestNameOfASnapshotDoesNotPassForAnotherTime(t *testing.T) {
+	at := func(minute int) int64 { return time.Date(2020, 1, 2, 14, minute, 1, 123456789, time.UTC).UnixNano() }
+	const honest, late, day = "2020-01-02T14:00:00Z", "2020-01-02T14:05Z", "2020-01-01"
+	list := []*adminpb.Snapshot{{Name: honest, TimeNanos: at(0)}, {Name: late, TimeNanos: at(30)}, {Name: "2h", TimeNanos: at(30) + 1}, {Name: day, TimeNanos: at(40)}}
+	for when, want := range map[string]string{honest: honest, day: day, late: "", "2h": "", "@" + late: honest, "@2020-01-02T14:30:01.123456789Z": late} {
+		if got, err := pickSnapshot(list, when, false); got.GetName() != want {
+			t.Errorf("--at %s picks %q, %v; want %q", when, got.GetName(), err, want)
+		}
+	}
+}
