@@ -76,7 +76,7 @@ func newPolicyGet(g *global) *cobra.Command {
 }
 
 func newPolicySet(g *global) *cobra.Command {
-	var fromRoot, dryRun, recursive bool
+	var fromRoot, dryRun, recursive, force bool
 	cmd := &cobra.Command{
 		Use:   "set PATH POLICY",
 		Short: "Set the policy of a folder",
@@ -108,6 +108,11 @@ you add --recursive.`,
 			if err := roomFor(&status, l); err != nil {
 				return cli.Refusedf("%v", err)
 			}
+			if recursive && !force {
+				if err := g.refuseWeakening(cmd.Context(), args[0], dfs.Ino(where.Ino), l); err != nil {
+					return err
+				}
+			}
 			v := newPolicyView(args[0], l)
 			if !dryRun {
 				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l, recursive); err != nil {
@@ -120,6 +125,7 @@ you add --recursive.`,
 	command.RootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only test whether the cluster can hold it")
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also set it on all existing folders below")
+	cmd.Flags().BoolVar(&force, "force", false, "with --recursive, also replace the safer policies that subfolders have of their own")
 	return cmd
 }
 

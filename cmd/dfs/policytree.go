@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +19,9 @@ import (
 
 // policyLook is how many names a command reads to find subfolders with another policy.
 const policyLook = 10_000
+
+// policyNamed is how many of them it names.
+const policyNamed = 5
 
 var errManyNames = errors.New("there are too many")
 
@@ -62,9 +66,35 @@ func setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string
 	})
 }
 
+// refuseWeakening fails if a policy survives fewer lost servers than one that a subfolder has of its own.
+func (g *global) refuseWeakening(ctx context.Context, path string, top dfs.Ino, l dfs.Layout) error {
+	fs, err := g.dialClusterOf(ctx, path)
+	if err != nil {
+		return err
+	}
+	var inherited dfs.Layout
+	var safer []string
+	err = eachSubfolder(ctx, fs, top, path, math.MaxInt, func(path string, a *dfs.Attr) error {
+		switch {
+		case a.Ino == top:
+			inherited = a.Layout
+		case a.Layout.Parity() <= l.Parity(), a.Layout == inherited && a.Flags&dfs.FlagOwnPolicy == 0:
+		case len(safer) == policyNamed:
+			safer = append(safer, "and there are more")
+			return errManyNames
+		default:
+			safer = append(safer, fmt.Sprintf("%s has %s", cli.Printable(path), a.Layout))
+		}
+		return nil
+	})
+	if len(safer) > 0 {
+		err = cli.Refusedf("nothing has changed, because subfolders have a safer policy than %s: %s. Add --force to replace those too", l, strings.Join(safer, ", "))
+	}
+	return errors.Join(err, fs.Close())
+}
+
 // noteOtherPolicies names the first subfolders whose policy is not that of the top.
 func noteOtherPolicies(cmd *cobra.Command, fs *client.FS, top dfs.Ino, path string) {
-	const most = 5
 	var want dfs.Layout
 	named, out := 0, cmd.ErrOrStderr()
 	err := eachSubfolder(cmd.Context(), fs, top, path, policyLook, func(path string, a *dfs.Attr) error {
@@ -72,7 +102,7 @@ func noteOtherPolicies(cmd *cobra.Command, fs *client.FS, top dfs.Ino, path stri
 		case a.Ino == top:
 			want = a.Layout
 		case a.Layout == want:
-		case named == most:
+		case named == policyNamed:
 			return errManyNames
 		default:
 			named++

@@ -199,7 +199,9 @@ func TestConversionNamesSubfoldersWithAnotherPolicy(t *testing.T) {
 		"dfs policy set top copies=2 2>said; grep 'top/sub keeps the policy copies=3' said",
 		"dfs policy apply top --yes --wait 2>said && exit 1; grep 'left out: ./top/sub.$' said",
 		"dfs policy set top/sub copies=3; dfs policy apply top --yes --wait",
-		"dfs policy set -r top copies=2; dfs policy apply top --yes --wait 2>said; dfs policy get top/sub/deep/f | grep copies=2; ! grep note: said",
+		"dfs policy set -r top copies=1 2>said && exit 1; grep 'top/sub has copies=3' said; dfs policy get top | grep copies=2",
+		"dfs policy set -r top copies=2 --dry-run && exit 1; mkdir -p plain/sub; dfs policy set -r plain copies=2",
+		"dfs policy set -r top copies=2 --force; dfs policy apply top --yes --wait 2>said; dfs policy get top/sub/deep/f | grep copies=2; ! grep note: said",
 		`changes() { dfs policy apply one --dry-run -o json | grep "changed.: *$1,"; }
 		mkdir one; dfs policy set one copies=1; ln top/sub/deep/f one/f; ln one/f one/g; changes 0; rm top/sub/deep/f; changes 1`)
 }
