@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os/user"
+	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -239,12 +242,39 @@ count there: those of the folders above, of the user, and of the user's groups.`
 				path, question := append(args, ".")[0], &adminpb.Question{About: &adminpb.Question_Quotas{Quotas: &adminpb.QuotasRequest{}}}
 				reply = &adminpb.QuotasReply{}
 				err = command.ByMount(path, g.Ask(cmd.Context(), path, question, reply))
+				nameByMount(path, reply.Quotas)
 			}
 			if err != nil {
 				return err
 			}
 			return g.showQuotas(cmd, reply.Quotas, "there is no quota")
 		},
+	}
+}
+
+// nameByMount gives folders their paths on this machine, if the masters hide them from a limited mount.
+func nameByMount(path string, quotas []*adminpb.Quota) {
+	m, err := command.MountOf(path)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	if err != nil {
+		return
+	}
+	paths := map[uint64]string{}
+	for top := false; !top; path = filepath.Dir(path) {
+		var st syscall.Stat_t
+		if top = len(path) <= len(m.Point); syscall.Stat(path, &st) == nil {
+			paths[st.Ino] = path
+		}
+	}
+	for _, q := range quotas {
+		if q.Kind == adminpb.Quota_FOLDER && len(q.Path) == 0 {
+			q.Path = []byte(cmp.Or(paths[q.Number], "(above this mount)"))
+		}
 	}
 }
 

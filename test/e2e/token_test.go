@@ -36,8 +36,8 @@ func TestTokenDecidesTheRightsOfAMountPoint(t *testing.T) {
 	c := newCluster(t, options{masters: 1})
 	c.says(t, 0, "", "auth", "require")
 	m := c.mount(t, c.token(t, "--role", "mount", "--uses", "1"))
-	mkdir(t, filepath.Join(m.dir, "narrow"))
-	must(t, os.WriteFile(filepath.Join(m.dir, "narrow", "f"), nil, 0o644))
+	must(t, os.MkdirAll(filepath.Join(m.dir, "tenants", "narrow"), 0o755))
+	must(t, os.WriteFile(filepath.Join(m.dir, "tenants", "narrow", "f"), nil, 0o644))
 	again := func(masters string) {
 		t.Helper()
 		must(t, m.remove())
@@ -53,9 +53,11 @@ func TestTokenDecidesTheRightsOfAMountPoint(t *testing.T) {
 			t.Errorf("%s, the mount lists %v, %v", when, list, err)
 		}
 	}
-	token := c.token(t, "--path", filepath.Join(m.dir, "narrow"), "--ro", "--uses", "1", "--name", "narrow")
+	token := c.token(t, "--path", filepath.Join(m.dir, "tenants", "narrow"), "--ro", "--uses", "1", "--name", "narrow")
+	c.do(t, "quota", "set", filepath.Join(m.dir, "tenants", "narrow"), "1G")
 	again(token)
 	narrow("with a narrower token")
+	c.says(t, 0, m.dir+" ", "quota", "list", m.dir)
 	lines := commandLines(t, m.dir)
 	if len(lines) != 2 || strings.Contains(strings.Join(lines, ""), token[40:80]) {
 		t.Errorf("want two processes without the token: %q", lines)
@@ -67,7 +69,7 @@ func TestTokenDecidesTheRightsOfAMountPoint(t *testing.T) {
 
 	c.says(t, 0, "narrow is revoked", "auth", "revoke", "narrow")
 	again(c.token(t, "--role", "mount"))
-	must(t, os.RemoveAll(filepath.Join(m.dir, "narrow")))
+	must(t, os.RemoveAll(filepath.Join(m.dir, "tenants", "narrow")))
 }
 
 // TestTokensGiveWhatTheySay uses tokens with the real programs.
