@@ -16,12 +16,12 @@ const keepOldDisk = "keep the old disk until 'dfs check --lost' lists no file"
 // removedNamed is how many removed servers an advice names.
 const removedNamed = 10
 
-// resumeAdvice begins the advice for unreadable chunks, if a removed server may have them.
-func (d *diagnosis) resumeAdvice() string {
+// resumeAdvice begins the advice for unreadable chunks, if a removed server may have them. A revoked one cannot come back.
+func resumeAdvice(m *dfs.ClusterMap) string {
 	var names []string
-	servers := d.s.mapNow().Servers
+	servers := m.Servers
 	for i := range servers {
-		if servers[i].State == dfs.ServerGone && len(names) < removedNamed {
+		if servers[i].State == dfs.ServerGone && !m.Revoked(uint64(servers[i].ID)) && len(names) < removedNamed {
 			names = append(names, repair.ResumeName(servers, &servers[i]))
 		}
 	}

@@ -43,3 +43,13 @@ func TestRepairBesideAFullServerAsksForRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestNoAdviceResumesARevokedServer(t *testing.T) {
+	m := &dfs.ClusterMap{
+		Servers:  []dfs.Server{{ID: 1, Name: "revoked", State: dfs.ServerGone}, {ID: 2, Name: "spare", State: dfs.ServerGone}},
+		Settings: map[string]string{dfs.RevokedSetting(1): "1"},
+	}
+	if got := resumeAdvice(m); !strings.Contains(got, "(spare)") {
+		t.Error(got)
+	}
+}

@@ -202,12 +202,12 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
-		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; "+d.resumeAdvice()+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
+		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; "+resumeAdvice(d.s.mapNow())+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
 			"%s of the restored metadata cannot be read, although all servers are up", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%s cannot be read, although all servers are up", chunkCount(r.Lost))
+		d.say("CHUNKS_UNREADABLE", critical, resumeAdvice(d.s.mapNow())+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%s cannot be read, although all servers are up", chunkCount(r.Lost))
 	}
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
@@ -230,7 +230,7 @@ func (d *diagnosis) awayDisks() {
 	}
 	away := l.keeper.AwayDisks(m)
 	if n := len(l.keeper.Dependent(away)); n > 0 {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring back the failed disks, or the servers that are down; dfs check --lost names the files",
+		d.say("CHUNKS_UNREADABLE", critical, "bring back the failed disks, or the servers that are down; "+resumeAdvice(d.s.mapNow())+"dfs check --lost names the files",
 			"the data of %d placement groups may be unreadable, because it depends on chunk servers with a failed disk, such as %s", n, m.Server(away[0]).Name)
 	}
 }
