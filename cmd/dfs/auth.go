@@ -449,7 +449,7 @@ func newAuthRequire(g *global) *cobra.Command {
 				for _, s := range clear {
 					names = append(names, cli.Printable(s.Host+":"+s.Mountpoint))
 				}
-				return &cli.ExitCode{Code: cli.ExitRefused, Err: fmt.Errorf("%s without a certificate would end: %s. Mount them again with this version of dfs, or repeat with --force",
+				return &cli.ExitCode{Code: cli.ExitRefused, Err: fmt.Errorf("%s without a certificate would end: %s. Mount them again with a token and this version of dfs, or repeat with --force",
 					command.Count(len(clear), "session"), strings.Join(slices.Compact(names), ", "))}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "every connection needs a certificate from now on")

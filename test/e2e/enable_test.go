@@ -93,7 +93,9 @@ func (c *cluster) secure(t *testing.T, older string) {
 	}
 	auth(0, "require")
 	l.goesOn(t)
-	auth(0, "enable", "--new-ca")
+	said, err := c.auth(0, "enable", "--new-ca")
+	must(t, err)
+	contains(t, said, "S3 keys keep their secrets")
 	l.goesOn(t)
 	c.unsure(t, 0)
 	auth(0, "require")

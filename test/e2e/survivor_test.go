@@ -27,6 +27,7 @@ func TestOneOfThreeMastersIsLeft(t *testing.T) {
 	c.says(t, 5, "still answers at the address of "+other.name, "master", "recover", "--dir", dir, "--yes")
 	other.kill()
 	c.says(t, 4, "dfs master recover", "status", "--timeout", "1s")
+	c.says(t, 5, "a backup on the chunk servers may be newer", "master", "recover", "--dir", dir)
 	c.says(t, 5, "may be lost", "master", "recover", "--dir", dir)
 	unfit := filepath.Join(dir, "unfit")
 	must(t, os.WriteFile(unfit, []byte("the folder is an old copy"), 0o644))
