@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,6 +81,7 @@ func (g *verbs) past(ctx context.Context, path string, fromRoot bool, since, unt
 			err = g.refuseLeftOut(ctx, path, fromRoot, when, list)
 		}
 		if err == nil && when != "" {
+			warnOfName(os.Stderr, list, when)
 			picked[i], err = pickSnapshot(list, when, i == 0)
 		}
 	}

@@ -103,7 +103,7 @@ From then on, mv into or out of the folder copies the data.`,
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", snapshotText(s))
 			if _, _, err := input.Period(s.Name, time.Now()); err == nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is also a time. Commands may refuse it as ambiguous; @%[1]s always means the time\n", cli.Printable(s.Name))
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is also a time. From now on it means this snapshot, and @%[1]s means the time\n", cli.Printable(s.Name))
 			}
 			return g.checkLinked(cmd, folder, where.path)
 		},
@@ -154,28 +154,25 @@ func (g *verbs) snapshotsByMount(ctx context.Context, folder string) (list []*ad
 	}
 }
 
-// namedSnapshot returns the snapshot with a name, or nil. It refuses a name that reads as another time than the snapshot's,
-// because the user may not know of that snapshot. Days such as "monday" are ordinary names, on which scripts rely.
-func namedSnapshot(list []*adminpb.Snapshot, name string) (*adminpb.Snapshot, error) {
-	i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == name })
-	if i < 0 {
-		return nil, nil
-	}
+// warnOfName tells the user that a text means a snapshot, if it reads as another time than that snapshot's. The name wins,
+// because scripts rely on it.
+func warnOfName(w io.Writer, list []*adminpb.Snapshot, name string) {
 	const slack = time.Minute // a script reads the clock before it takes the snapshot
-	taken := timeOf(list[i])
+	i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == name })
 	begin, end, err := input.Period(name, time.Now())
-	if err == nil && end.Sub(begin) <= time.Hour && (begin.Sub(taken) > slack || taken.Sub(end) > slack) {
-		return nil, cli.Usagef("%s is a time, and also the name of a snapshot of %s: write '@%[1]s' for the time, or @%[3]s for that snapshot",
-			cli.Printable(name), command.TimeText(taken), taken.UTC().Format("2006-01-02T15:04:05.000000000Z"))
+	if i < 0 || err != nil {
+		return
 	}
-	return list[i], nil
+	if taken := timeOf(list[i]); begin.Sub(taken) > slack || taken.Sub(end) > slack {
+		fmt.Fprintf(w, "warning: %s is the name of a snapshot of %s, and means that one. For the time, write '@%[1]s'\n", cli.Printable(name), command.TimeText(taken))
+	}
 }
 
 // pickSnapshot finds a snapshot by its name, or the newest one that is not later than a time. With since, a day means its
 // beginning, or its first snapshot if none is older.
 func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.Snapshot, error) {
-	if s, err := namedSnapshot(list, when); s != nil || err != nil {
-		return s, err
+	if i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == when }); i >= 0 {
+		return list[i], nil
 	}
 	begin, t, err := input.Period(strings.TrimPrefix(strings.TrimSpace(when), "@"), time.Now())
 	if err != nil {

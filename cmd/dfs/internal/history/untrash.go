@@ -352,10 +352,9 @@ func (u *untrashing) since(ctx context.Context, folder, text string) (time.Time,
 		return time.Time{}, nil
 	}
 	list, _ := u.g.snapshotsByMount(ctx, folder) // without them, the text must be a time
-	if s, err := namedSnapshot(list, text); err != nil {
-		return time.Time{}, err
-	} else if s != nil {
-		return timeOf(s), nil
+	if i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == text }); i >= 0 {
+		warnOfName(os.Stderr, list, text)
+		return timeOf(list[i]), nil
 	}
 	begin, _, err := input.Period(strings.TrimPrefix(text, "@"), time.Now())
 	if err != nil {
