@@ -70,6 +70,8 @@ func TestOnlyTrustedProxiesNameTheClient(t *testing.T) {
 		}
 		must(t, s.root.Put("box?policy", policyWith(open, rule("Deny", "*", "s3:GetObject", `"Bool":{"aws:SecureTransport":false}`))))
 		passes(false)
+		passes(false, "Forwarded", "for=10.1.1.1;proto=https, for=192.0.2.1")
+		passes(proxies != "", "Forwarded", "for=192.0.2.1;proto=https, for=172.16.0.9")
 		passes(false, "X-Forwarded-Proto", "https, http")
 		passes(proxies != "", "X-Forwarded-Proto", "https")
 	}

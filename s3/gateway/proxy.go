@@ -111,10 +111,17 @@ func (r *request) source() (client netip.Addr) {
 
 // isSecure reports whether the client has used HTTPS. Anybody may say that it has not.
 func (r *request) isSecure() bool {
-	said := append(r.listed("X-Forwarded-Proto"), r.forwarded("proto")...)
+	plain, hops := r.listed("X-Forwarded-Proto"), r.forwarded("proto")
+	vouched := slices.ContainsFunc(plain, func(scheme string) bool { return scheme != "" })
+	for i, from := range slices.Backward(r.forwarded("for")) {
+		if vouched = vouched || hops[i] != ""; !r.cfg.TrustedProxies.has(addressOf(from)) {
+			break // the client may have written the earlier elements
+		}
+	}
+	said := slices.Concat(plain, hops)
 	said = slices.DeleteFunc(said, func(scheme string) bool { return scheme == "" })
 	if slices.ContainsFunc(said, func(scheme string) bool { return !strings.EqualFold(scheme, "https") }) {
 		return false
 	}
-	return r.cfg.TLS != nil || len(said) > 0 && r.cfg.TrustedProxies.has(r.peer())
+	return r.cfg.TLS != nil || vouched && r.cfg.TrustedProxies.has(r.peer())
 }
