@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	. "dfs/meta"
+	"dfs/meta/purge"
 	"dfs/meta/query"
 	"dfs/meta/row"
 )
@@ -480,6 +481,34 @@ func TestPurgeLeavesTheFileOfToday(t *testing.T) {
 	h.commit(FileCommit{Ino: 16}, 0, []int{4, 5})
 	h.sweep()
 	h.compare()
+}
+
+func TestCheckOfAPurgeReadsALinkedFileOnce(t *testing.T) {
+	h := newHistory(t, 1)
+	h.do(&Create{Parent: dfs.RootIno, Name: "a", Ino: 16})
+	for i := range 20 {
+		h.do(&Link{Ino: 16, Parent: dfs.RootIno, Name: fmt.Sprint(i)})
+	}
+	s := h.own(&PutSnapshot{Name: "s"}).Token
+	for _, want := range []bool{true, false} {
+		reads := 0
+		if has, err := purge.HasFiles(h.view().At(s), dfs.RootIno, func() error { reads++; return nil }); has != want || err != nil || reads > 2 {
+			t.Errorf("got %v, %v after %d reads; want %v", has, err, reads, want)
+		}
+		h.own(&Purge{Ino: 16})
+	}
+}
+
+// A restore empties such a folder, which gives it a new ctime, but keeps it for a subfolder with its own schedule.
+func TestCheckOfARestoreNamesAFolderInThePlaceOfAFile(t *testing.T) {
+	b := newBench(t)
+	b.do(&Create{Parent: dfs.RootIno, Name: "a", Ino: 16})
+	s := b.own(&PutSnapshot{Name: "s"}).Token
+	b.do(&Unlink{Parent: dfs.RootIno, Name: "a"})
+	b.do(&Create{Parent: dfs.RootIno, Name: "a", Ino: 17, Mode: dfs.TypeDir | 0o755})
+	if err := query.CheckRestore(b.view(), s, Target{Folder: dfs.RootIno, Top: "/"}, dfs.Time{}, t.Context().Err); !strings.Contains(fmt.Sprint(err), "/a") {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestOldFolderHasNoMoreRightsThanToday(t *testing.T) {

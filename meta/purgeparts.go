@@ -37,7 +37,11 @@ func (s *UploadSearch) NoteObject(v View, ino dfs.Ino) error {
 	return err
 }
 
-// NoteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads.
+// IsEmpty reports whether no upload is noted.
+func (s *UploadSearch) IsEmpty() bool { return len(s.ids) == 0 }
+
+// NoteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads. Without a path, it
+// only has Parts look there.
 func (s *UploadSearch) NoteBucket(then View, folder dfs.Ino, path string) error {
 	top, err := then.InodeRow(folder)
 	if top == nil || !top.IsDir() {
@@ -46,7 +50,9 @@ func (s *UploadSearch) NoteBucket(then View, folder dfs.Ino, path string) error 
 	k := &Keys{keyReader: keyReader{v: then, cred: &dfs.Cred{}, uploads: true, inode: then.InodeRow}, top: top}
 	key, whole := object.KeyOf(path)
 	return k.each(KeyQuery{Delimiter: "/"}, func(user ListedKey) error {
-		s.users = append(s.users, uploadsOfUser{k, user.Key})
+		if s.users = append(s.users, uploadsOfUser{k, user.Key}); path == "" {
+			return nil
+		}
 		return k.each(KeyQuery{Prefix: user.Key + object.RecordPrefix + key}, func(record ListedKey) error {
 			if u, ok := object.UploadOf(record.Key); ok && (whole && u.Key == key || object.Path(u.Key) == path || s.below && strings.HasPrefix(object.Path(u.Key), path+"/")) {
 				s.ids[u.ID] = true
@@ -59,14 +65,18 @@ func (s *UploadSearch) NoteBucket(then View, folder dfs.Ino, path string) error 
 // Parts lists the parts of all noted uploads.
 func (s *UploadSearch) Parts() (parts []dfs.Ino, err error) {
 	for _, user := range s.users {
-		for id := range s.ids {
-			err = cmp.Or(err, user.each(KeyQuery{Prefix: object.Upload{User: user.prefix, ID: id}.Parts()}, func(part ListedKey) error {
+		all := user.prefix + object.PartPrefix
+		err = cmp.Or(err, user.each(KeyQuery{Prefix: all, Delimiter: "/"}, func(upload ListedKey) error {
+			if !s.ids[strings.TrimSuffix(upload.Key[len(all):], "/")] {
+				return nil
+			}
+			return user.each(KeyQuery{Prefix: upload.Key}, func(part ListedKey) error {
 				if !object.IsFolder(part.Key) && !user.v.Purged(part.Ino) {
 					parts = append(parts, part.Ino)
 				}
 				return nil
-			}))
-		}
+			})
+		}))
 	}
 	return parts, err
 }

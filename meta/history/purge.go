@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
@@ -17,6 +18,7 @@ import (
 	"dfs/meta/purge"
 	"dfs/meta/query"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // purgeBatch is how many files one proposal purges.
@@ -44,8 +46,12 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 		if place, err = PlaceOf(v, req.Target); err == nil {
 			snapshots, err = snapshotsAt(v, place, req.Recursive)
 		}
+		var buckets []dfs.Ino
 		if err == nil {
-			copies, err = purge.Find(v, place, snapshots, req.Recursive, ctx.Err)
+			buckets, err = bucketFolders(v)
+		}
+		if err == nil {
+			copies, err = purge.Find(v, place, snapshots, buckets, req.Recursive, ctx.Err)
 		}
 		// A single file that was renamed is what its user means. In a tree, or after a restore, nobody has these in mind.
 		refused := !req.OtherPaths && slices.ContainsFunc(copies.Strays, func(x purge.Stray) bool { return req.Recursive || x.Restored })
@@ -78,6 +84,21 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, nil, duty.RefusedFor(err)
 }
 
+func bucketFolders(v meta.View) (list []dfs.Ino, err error) {
+	err = v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
+		bucket := &metapb.Bucket{}
+		if err := proto.Unmarshal(e.Value, bucket); err != nil {
+			return false, err
+		}
+		top, err := v.Walk(dfs.RootIno, string(bucket.Path))
+		if err == nil {
+			list = append(list, top.Ino)
+		}
+		return true, meta.FailureOf(err)
+	})
+	return list, err
+}
+
 // straysText warns of files that have lived on elsewhere.
 func straysText(v meta.View, strays []purge.Stray) (string, error) {
 	const examples = 3 // each costs a search
@@ -104,6 +125,9 @@ func snapshotsAt(v meta.View, place meta.Target, below bool) ([]meta.Snapshot, e
 
 func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 	defer k.current.Store(false)
+	if err := k.emptyDiskCaches(ctx); err != nil { // after a failover, no file may be left to repeat the purge for
+		return err
+	}
 	for batch := range slices.Chunk(inodes, purgeBatch) {
 		var ops []meta.Op
 		for _, ino := range batch {
@@ -115,7 +139,14 @@ func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 			return err
 		}
 	}
-	// Disk caches know no files, and may have the bytes from places that they have left since. So mounts empty them.
+	if err := k.emptyDiskCaches(ctx); err != nil {
+		return err
+	}
+	return k.group.Failure(k.hurry())
+}
+
+// emptyDiskCaches tells mounts to. Their caches know no files, and may have the bytes from places that these have left since.
+func (k *Keeper) emptyDiskCaches(ctx context.Context) error {
 	var epoch dfs.Epoch
 	err := k.group.Read(ctx, func(v meta.View) (err error) {
 		epoch, err = v.Epoch()
@@ -124,10 +155,7 @@ func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 	if err == nil {
 		_, err = k.term.Keep(ctx, &meta.SetConfig{Name: dfs.PurgedSetting, Value: fmt.Sprint(uint64(epoch) + 1)})
 	}
-	if err != nil {
-		return err
-	}
-	return k.group.Failure(k.hurry())
+	return err
 }
 
 // checkPurged reads the path in each snapshot as a program would, and fails if it still finds a file there. A folder
@@ -144,6 +172,10 @@ func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots [
 				path = s.Path
 			}
 			if _, err = duty.Verdict(absent); absent != nil || top.IsDir() && !below {
+				continue
+			}
+			var has bool
+			if has, err = purge.HasFiles(v.At(s.Number), top.Ino, ctx.Err); !has {
 				continue
 			}
 			err = query.Diff(v.At(s.Number), v, query.Difference{Path: s.Name + ":" + path, Old: &top}, func(d query.Difference) error {

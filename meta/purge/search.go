@@ -22,7 +22,7 @@ import (
 
 // Copies is where old versions of a path are.
 type Copies struct {
-	Inodes    []dfs.Ino
+	Inodes    []dfs.Ino       // each before those that lead to it, so an interrupted purge can be repeated
 	Snapshots map[uint64]bool // that have one of them
 	Trashed   int             // files in the trash
 	Folders   bool            // the path was a folder too
@@ -55,8 +55,8 @@ type search struct {
 }
 
 // Find finds the files that were at a target, and with below those below it, until stop fails. Of the snapshots of
-// folders it needs those whose paths lie on the way to the target or below it.
-func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool, stop func() error) (c Copies, err error) {
+// folders it needs those whose paths lie on the way to the target or below it. buckets has the folders of all buckets.
+func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []dfs.Ino, below bool, stop func() error) (c Copies, err error) {
 	s := &search{
 		v: v, below: below, uploads: meta.NewUploadSearch(below),
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
@@ -78,6 +78,7 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 		return c, err
 	}
 	c = Copies{Snapshots: map[uint64]bool{}, Folders: s.folders}
+	direct := maps.Clone(s.files)
 	copied := s.trails.addRestored(s.files)
 	for _, ino := range slices.Sorted(maps.Keys(s.files)) {
 		if err := cmp.Or(stop(), s.count(&c, ino)); err != nil {
@@ -93,11 +94,38 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool,
 			return c, err
 		}
 	}
-	parts, err := s.uploads.Parts()
+	var relatives, last []dfs.Ino
+	for _, ino := range c.Inodes {
+		if _, is := direct[ino]; is {
+			last = append(last, ino)
+		} else {
+			relatives = append(relatives, ino)
+		}
+	}
+	c.Inodes = nil
+	parts, err := s.parts(buckets)
 	for _, ino := range parts {
 		err = cmp.Or(err, s.count(&c, ino))
 	}
+	c.Inodes = slices.Concat(c.Inodes, relatives, last)
 	return c, err
+}
+
+// parts lists the parts of the noted uploads. A mount may have moved an object here from any bucket.
+func (s *search) parts(buckets []dfs.Ino) ([]dfs.Ino, error) {
+	if s.uploads.IsEmpty() {
+		return nil, nil
+	}
+	for _, folder := range buckets {
+		versions, err := s.versions(folder, math.MaxUint64)
+		for _, number := range slices.Concat(versions...) {
+			err = cmp.Or(err, meta.FailureOf(s.uploads.NoteBucket(s.v.At(number), folder, "")))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return s.uploads.Parts()
 }
 
 // removal returns a running removal of a name that the search has looked for; nil if there is none.
@@ -268,8 +296,8 @@ func (s *search) count(c *Copies, ino dfs.Ino) error {
 		err = cmp.Or(err, s.uploads.NoteObject(s.v.At(having[0]), ino))
 	}
 	_, absent := s.v.Trashed(ino)
-	if absent == nil {
-		c.Trashed, err = c.Trashed+1, cmp.Or(err, s.uploads.NoteObject(s.v, ino))
+	if err = cmp.Or(err, s.uploads.NoteObject(s.v, ino)); absent == nil {
+		c.Trashed++
 	}
 	if absent == nil || len(versions) > 0 {
 		c.Inodes = append(c.Inodes, ino)

@@ -118,7 +118,7 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 		case d.missed(v, snapshot):
 			left.Add(d.Path)
 		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
-		case d.New == nil:
+		case d.New == nil, d.Old != nil && d.Old.IsDir() != d.New.IsDir(): // also if it has the name of an old file
 			left.Add(d.Path)
 		case d.Old != nil && !d.folders() && d.Old.Mtime == d.New.Mtime && d.Old.Mode == d.New.Mode: // its bytes may just be moving
 			if d.Old.Size != d.New.Size || d.Old.Alloc != d.New.Alloc {

@@ -134,7 +134,7 @@ func TestPurgeTakesThePartsToo(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	ids := map[string]string{}
-	for _, key := range []string{"d/secret", "first", "d/secret2"} {
+	for _, key := range []string{"d/secret", "first", "d/secret2", "moved"} {
 		ids[key] = begin(t, s.root, key)
 	}
 	snapshot := func(name string) error {
@@ -143,6 +143,10 @@ func TestPurgeTakesThePartsToo(t *testing.T) {
 		})
 	}
 	must(t, snapshot("mid"), complete(s.root, "first", ids["first"], "part"), s.tree.Mkdir("box/d", 0o755), s.tree.Rename("box/first", "box/d/secret"), s.tree.Sync(), snapshot("later"))
+	// No snapshot has this file, and its path leads through no bucket.
+	must(t, complete(s.root, "moved", ids["moved"], "part"), s.tree.Rename("box/moved", "outside"), s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/outside")}}))
+	}))
 	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
 		return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/box/d/secret")}}))
 	}))

@@ -14,6 +14,7 @@ import (
 	"dfs/client/objects"
 	"dfs/meta"
 	"dfs/object"
+	"dfs/proto/adminpb"
 )
 
 func (u user) givesPolicy(ino dfs.Ino, policy string) dfs.Layout {
@@ -206,5 +207,47 @@ func TestNextLeaderKeepsANewBorderTight(t *testing.T) {
 		c.until(func(v meta.View) bool { is, _, _ := v.Area(late); return is || len(done) > 0 })
 		c.replaceLeader()
 		u.mentions(fmt.Sprint(<-done), "no hard link may cross")
+	})
+}
+
+// Only the trashed file leads to the parts of its upload.
+func TestPurgeThatLosesItsLeaderLeavesNoPart(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		g := gatewayOn(user{t, "gateway", c.Client()}, nil)
+		parts, upload := g, object.Upload{User: object.UploadsOf(0), ID: strings.Repeat("a", object.UploadIDLength)}
+		parts.Bucket = g.Uploads()
+		for i := range 100 {
+			c.ok(parts.put(fmt.Sprint(upload.Parts(), i), ""))
+		}
+		snapshot := c.snapshot("s")
+		c.setTrash(dfs.RootIno, time.Hour)
+		o, err := g.Join(t.Context(), objects.Target{Key: "k", Xattrs: []object.Xattr{{Name: object.UploadXattr, Value: upload.ID}}}, object.Digest{ETag: object.EmptyETag})
+		c.ok(err)
+		c.ok(g.drop("k"))
+		purge := func(ctx context.Context, a adminpb.AdminClient) error {
+			return errorOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/b/k")}}))
+		}
+		done := make(chan error, 1)
+		go func() { done <- c.asks(purge) }()
+		c.until(func(v meta.View) bool { return errorOf(v.Trashed(o.Attr.Ino)) != nil })
+		c.inspectRows(func(v meta.View) error {
+			m, err := v.Map()
+			if err == nil && m.Settings[dfs.PurgedSetting] == "" {
+				t.Error("the file is gone, and disk caches have not been told")
+			}
+			return err
+		})
+		c.replaceLeader()
+		t.Log("the first purge:", <-done)
+		c.ok(c.asks(purge))
+		c.inspectRows(func(v meta.View) error {
+			for i := range 100 {
+				if path := fmt.Sprint("/b/", object.UploadsName, "/", upload.Parts(), i); hasPath(path)(v.At(snapshot)) {
+					return fmt.Errorf("the snapshot has %s", path)
+				}
+			}
+			return nil
+		})
 	})
 }
