@@ -151,7 +151,7 @@ could not be converted, or a subfolder still has an older policy that it only in
 		},
 	}
 	command.RootFlag(cmd, &fromRoot)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it is done")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the files to convert")
 	return cmd

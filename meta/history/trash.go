@@ -115,7 +115,25 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 	if len(list) == duty.AnswerEntries {
 		out.Cookie = list[len(list)-1].Cookie
 	}
+	if err == nil && cookie == 0 {
+		out.Removing, err = removingIn(v, folder)
+	}
 	return out, err
+}
+
+// removingIn names the trees that jobs have taken from a folder, and which may have trash.
+func removingIn(v meta.View, folder dfs.Ino) (names [][]byte, _ error) {
+	if rules, err := v.Rules(); rules&dfs.RuleTrash == 0 {
+		return nil, err
+	}
+	room := 4 << 10 // bytes that a full page leaves in an answer
+	list, err := v.Removals()
+	for _, j := range list {
+		if j.Folder == folder && room > 0 {
+			names, room = append(names, []byte(j.Name)), room-len(j.Name)
+		}
+	}
+	return names, err
 }
 
 // Untrash restores an entry of the trash, or a page of the entries of a real folder, with the rights of a user.

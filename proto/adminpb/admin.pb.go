@@ -6799,8 +6799,9 @@ type TrashReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rule          *TrashRule             `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
 	Entries       []*Trashed             `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"` // of the next page; 0: there is none
-	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`  // missing names that the user may not see: only when and by whom they were removed
+	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"`    // of the next page; 0: there is none
+	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`     // missing names that the user may not see: only when and by whom they were removed
+	Removing      [][]byte               `protobuf:"bytes,5,rep,name=removing,proto3" json:"removing,omitempty"` // folders that a job is removing. Their trash comes here when it ends
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6859,6 +6860,13 @@ func (x *TrashReply) GetCookie() uint64 {
 func (x *TrashReply) GetUnseen() []*Trashed {
 	if x != nil {
 		return x.Unseen
+	}
+	return nil
+}
+
+func (x *TrashReply) GetRemoving() [][]byte {
+	if x != nil {
+		return x.Removing
 	}
 	return nil
 }
@@ -8503,13 +8511,14 @@ const file_admin_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
 	"\rSetTrashReply\"&\n" +
 	"\fTrashRequest\x12\x16\n" +
-	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xb1\x01\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xcd\x01\n" +
 	"\n" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
 	"\aentries\x18\x02 \x03(\v2\x15.dfs.admin.v1.TrashedR\aentries\x12\x16\n" +
 	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\x12-\n" +
-	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\"\xeb\x01\n" +
+	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\x12\x1a\n" +
+	"\bremoving\x18\x05 \x03(\fR\bremoving\"\xeb\x01\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +

@@ -239,7 +239,7 @@ func adminPolicy(t *testing.T, c *cluster, m *mount) {
 	if v.Files != 20 || v.Changed != 20 || v.Job != "" {
 		t.Errorf("a dry run: %+v", v)
 	}
-	c.asJSON(t, "dfs.policy.apply/v1", &v, "policy", "apply", file, "--yes", "--wait")
+	c.asJSON(t, "dfs.policy.apply/v1", &v, "policy", "apply", file, "-y", "--wait")
 	if v.Files != 1 || v.Changed != 1 || v.State != "done" || v.Bytes != uint64(len(want[file])) {
 		t.Errorf("one file: %+v", v)
 	}

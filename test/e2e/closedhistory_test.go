@@ -153,8 +153,13 @@ func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
 // A deep tree takes a command for each level, so the job outlasts the next calls.
 func TestTrashOfATreeUnderRemovalStaysInItsFolder(t *testing.T) {
 	const start = "mkdir -p home/p/b/$(printf 'd/%.0s' $(seq 400)); echo secret >home/p/b/s; rm home/p/b/s; dfs remove home/p/b --yes; "
+	retry := func(command string) string {
+		return "until " + command + " 2>said; do grep 'still removing' said; sleep .1; done; "
+	}
 	newHistory(t).run(0, start+"rmdir home/p; for i in $(seq 20); do dfs purge home/p/b/s --yes 2>said && break; grep 'still removing' said; done",
-		"test ! -s said || grep 'This removes' said; test ! -e .dfs-trash/b; test -d home/.dfs-trash/p/b; test ! -e home/.dfs-trash/p/b/s")
+		"test ! -s said || grep 'This removes' said; test ! -e .dfs-trash/b; test -d home/.dfs-trash/p/b; test ! -e home/.dfs-trash/p/b/s",
+		start+retry("dfs trash restore home/p --all")+"cat home/p/b/s",
+		start+retry("dfs trash empty home/p --yes")+retry("dfs trash restore home/p --all")+"test ! -e home/p/b/s")
 }
 
 func TestRestoresSayThatFilesHaveLessRedundancyThanTheirFolder(t *testing.T) {

@@ -35,7 +35,8 @@ func TestTrashRestoreNamesWhatStays(t *testing.T) {
 		"mkdir e; touch e/f e/new e/g; mv e/new e/f; rm e/g; dfs trash restore e; test -e e/g",
 		"mkdir -p m/again/acl; touch m/again/acl/f; setfacl -m g::-,u:1002:rx m/again/acl; getfacl m/again/acl >acl; rm -r m; mkdir -p m/again",
 		"dfs trash restore m; test -e m/again/acl/f; getfacl m/again/acl | cmp - acl")
-	h.run(1001, "cd team; "+failsWith("dfs trash restore d", "other users in.*team/d")+"test -e d/mine")
+	h.run(1001, "cd team; "+failsWith("dfs trash restore d", "other users in.*team/d")+"test -e d/mine",
+		"dfs trash empty team/d --yes 2>&1 | grep 'may not see.*team/d'")
 }
 
 func TestPurgeFollowsMovesThatNoSnapshotHasSeen(t *testing.T) {

@@ -29,6 +29,8 @@ type trashView struct {
 	Keep    int64         `json:"keep_seconds"` // of the rule that counts in the folder; 0: off
 	All     bool          `json:"all"`
 	Entries []trashedView `json:"entries"`
+
+	gaps trashGaps
 }
 
 type trashedView struct {
@@ -92,12 +94,15 @@ func newTrashSet(g *verbs) *cobra.Command {
 }
 
 // eachFolder calls fn for a folder and those below it that the user may read. It lists each after fn.
-func eachFolder(ctx context.Context, top string, fn func(folder string) error) error {
+func (gaps *trashGaps) eachFolder(ctx context.Context, top string, fn func(folder string) error) error {
 	return filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			err = fn(path)
 		}
 		if path != top && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, command.ErrNotMounted)) {
+			if errors.Is(err, fs.ErrPermission) {
+				gaps.closed = append(gaps.closed, path)
+			}
 			return fs.SkipDir
 		}
 		return cmp.Or(err, ctx.Err())
@@ -118,9 +123,9 @@ func (g *verbs) existingFolder(ctx context.Context, args []string) (string, erro
 	return folder, err
 }
 
-// eachTrashed calls fn for the entries of a folder's trash, or of a removed folder, and returns the rule that counts there.
+// eachTrashed calls fn for the entries of a folder's trash, or of a removed folder, and returns the first page.
 // An entry that the user may not see has no name.
-func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
+func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (first *adminpb.TrashReply, _ error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
 		if err := g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
@@ -131,16 +136,17 @@ func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb
 				return nil, err
 			}
 		}
-		if req.Cookie = reply.Cookie; req.Cookie == 0 {
-			return reply.Rule, nil
+		if first, req.Cookie = cmp.Or(first, reply), reply.Cookie; req.Cookie == 0 {
+			return first, nil
 		}
 	}
 }
 
 // listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
 func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (*adminpb.TrashRule, error) {
-	return g.eachTrashed(ctx, folder, func(e *adminpb.Trashed) error {
+	first, err := g.eachTrashed(ctx, folder, func(e *adminpb.Trashed) error {
 		if len(e.Name) == 0 {
+			v.gaps.closed = append(v.gaps.closed, folder)
 			return nil
 		}
 		path := filepath.Join(shown, string(e.Name))
@@ -149,15 +155,18 @@ func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown strin
 			if _, err := g.listTrash(ctx, v, path, path, true); !errors.Is(err, fs.ErrPermission) {
 				return err
 			}
+			v.gaps.closed = append(v.gaps.closed, path)
 		}
 		return nil
 	})
+	v.gaps.noteRemovals(folder, first, "")
+	return first.GetRule(), err
 }
 
 // fetchTrash lists the trash of a folder. With deep it has the whole tree.
 func (g *verbs) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
 	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
-	err := eachFolder(ctx, top, func(folder string) error {
+	err := v.gaps.eachFolder(ctx, top, func(folder string) error {
 		rule, err := g.listTrash(ctx, v, folder, command.TrashIn(folder), deep)
 		if folder == top {
 			v.Keep, v.All = rule.GetKeepSeconds(), rule.GetAll()
@@ -185,6 +194,9 @@ func newTrashList(g *verbs) *cobra.Command {
 			v, err := g.fetchTrash(cmd.Context(), folder, deep)
 			if err != nil {
 				return err
+			}
+			if err := v.gaps.err(); err != nil {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note:", cli.Printable(err.Error()))
 			}
 			t := command.Table{Columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
 			short := shortPaths{}
@@ -236,7 +248,8 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 				}
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "freed %s\n", command.Count(freed, "name"))
-			return err
+			v.gaps.sayClosed(cmd.ErrOrStderr())
+			return errors.Join(err, v.gaps.err())
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")

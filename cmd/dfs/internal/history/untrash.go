@@ -99,6 +99,7 @@ type untrashing struct {
 	names   []string              // that come back
 	stay    int                   // missing names that do not
 	left    map[obstacle][]string // what belongs to the removal, and cannot come back
+	gaps    trashGaps
 	warning string
 	sum     adminpb.UntrashReply
 
@@ -135,9 +136,9 @@ func (e *removed) isDir() bool { return e.Mode&dfs.TypeMask == dfs.TypeDir }
 // olderName matches what the trash adds to the name of an entry that is not the newest.
 var olderName = regexp.MustCompile(`~\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ~\d+$`)
 
-// entries lists the trash of a folder or of a removed one, the newest first.
-func (u *untrashing) entries(ctx context.Context, folder string) (list []*removed, err error) {
-	_, err = u.g.eachTrashed(ctx, folder, func(t *adminpb.Trashed) error {
+// entries lists the trash of a folder or of a removed one, the newest first. The caller looks for one name, or for all.
+func (u *untrashing) entries(ctx context.Context, folder, name string) (list []*removed, err error) {
+	first, err := u.g.eachTrashed(ctx, folder, func(t *adminpb.Trashed) error {
 		e := &removed{Trashed: t, name: string(t.Was), at: time.Unix(t.Removed, int64(t.RemovedNanos))}
 		if e.name == "" { // the masters are of an older version
 			e.name = olderName.ReplaceAllString(string(t.Name), "")
@@ -145,6 +146,7 @@ func (u *untrashing) entries(ctx context.Context, folder string) (list []*remove
 		list = append(list, e)
 		return nil
 	})
+	u.gaps.noteRemovals(folder, first, name)
 	slices.SortStableFunc(list, func(a, b *removed) int { return b.at.Compare(a.at) })
 	return list, err
 }
@@ -152,7 +154,7 @@ func (u *untrashing) entries(ctx context.Context, folder string) (list []*remove
 // missing lists the newest entry of each name that a folder lacks, with all below it. from is as in step.
 // A removed folder that has been made again gets a step of its own.
 func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*removed, error) {
-	list, err := u.entries(ctx, cmp.Or(from, folder))
+	list, err := u.entries(ctx, cmp.Or(from, folder), "")
 	newest, older, trash := map[string]*removed{}, map[string][]*removed{}, cmp.Or(from, command.TrashIn(folder))
 	var unseen []*removed
 	for _, e := range list {
@@ -212,7 +214,7 @@ func (u *untrashing) fill(ctx context.Context, e *removed, path, entry string) (
 
 // search finds the entries that lead to names below a folder or a removed one. The newest last entry wins.
 func (u *untrashing) search(ctx context.Context, folder, trash string, names []string) (best []*removed, err error) {
-	list, err := u.entries(ctx, folder)
+	list, err := u.entries(ctx, folder, names[0])
 	for _, e := range list {
 		if err != nil || e.name != names[0] || len(names) > 1 && !e.isDir() {
 			continue
@@ -295,13 +297,16 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), command.TrashIn(folder))
 	}
 	s, last, entry, err := u.find(ctx, folder, names)
+	if !u.wide && last != nil && s.from == "" && rest != "" { // a job above the folder has only older versions
+		u.gaps.removing = slices.DeleteFunc(u.gaps.removing, func(tree string) bool { return filepath.Dir(tree) != folder })
+	}
 	switch path = filepath.Join(folder, rest); {
 	case err != nil:
 	case rest == "":
 		err = u.planBelow(ctx, s, last)
 		last = nil
 	case last == nil:
-		err = fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", path)
+		err = cmp.Or(u.gaps.err(), fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", path))
 	case last.isDir():
 		u.more = len(u.earlier) > 1
 		u.steps, err = []step{s}, u.fill(ctx, last, path, entry)
@@ -314,7 +319,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 
 // planBelow lists the missing names below a folder that exists. earlier is a removed one of its path, or nil.
 func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (err error) {
-	err = eachFolder(ctx, s.folder, func(folder string) error {
+	err = u.gaps.eachFolder(ctx, s.folder, func(folder string) error {
 		list, err := u.missing(ctx, folder, "")
 		if len(list) > 0 {
 			u.steps = append(u.steps, step{folder: folder, entries: list})
@@ -474,6 +479,7 @@ func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
 	if u.more {
 		fmt.Fprintln(hints, "Some folders were removed more than once. The missing names of their older versions come back too.")
 	}
+	u.gaps.sayClosed(hints)
 	if u.warning != "" {
 		fmt.Fprintln(hints, u.warning)
 	}

@@ -3,10 +3,14 @@ package history
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"path/filepath"
 	"slices"
 
+	"dfs/internal/cli"
 	"dfs/meta/leftout"
+	"dfs/proto/adminpb"
 )
 
 // An obstacle says why a part of a removal stays in the trash. Its text takes the paths.
@@ -28,11 +32,43 @@ func (u *untrashing) leave(why obstacle, path string) {
 // leftOut names the parts of the removal that do not come back; nil if it is whole.
 func (u *untrashing) leftOut() (err error) {
 	for _, why := range slices.Sorted(maps.Keys(u.left)) {
-		var names leftout.Names
-		for _, path := range slices.Compact(slices.Sorted(slices.Values(u.left[why]))) {
-			names.Add(path)
-		}
-		err = errors.Join(err, fmt.Errorf(string(why), &names))
+		err = errors.Join(err, fmt.Errorf(string(why), namesOf(u.left[why])))
 	}
-	return err
+	return errors.Join(err, u.gaps.err())
+}
+
+func namesOf(paths []string) *leftout.Names {
+	names := &leftout.Names{}
+	for _, path := range slices.Compact(slices.Sorted(slices.Values(paths))) {
+		names.Add(path)
+	}
+	return names
+}
+
+// trashGaps is the folders whose trash a command could not read in full.
+type trashGaps struct {
+	removing []string
+	closed   []string // to the user
+}
+
+// noteRemovals notes the trees that jobs have taken from a folder: one with a name, or all.
+func (gaps *trashGaps) noteRemovals(folder string, page *adminpb.TrashReply, name string) {
+	for _, tree := range page.GetRemoving() {
+		if name == "" || name == string(tree) {
+			gaps.removing = append(gaps.removing, filepath.Join(folder, string(tree)))
+		}
+	}
+}
+
+func (gaps *trashGaps) err() error {
+	if len(gaps.removing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("left out any trash in folders that a job is still removing: %w. Wait until 'dfs jobs list' shows its end, and run this again", namesOf(gaps.removing))
+}
+
+func (gaps *trashGaps) sayClosed(w io.Writer) {
+	if len(gaps.closed) > 0 {
+		fmt.Fprintf(w, "note: trash that you may not see stays as it is, in %s\n", cli.Printable(namesOf(gaps.closed).Error()))
+	}
 }
