@@ -22,6 +22,7 @@ type Publish struct {
 	Area    dfs.Ino      // for which the client has written the bytes
 	Extents []dfs.Extent // beside those of the draft
 	Umask   uint32
+	Rights  OldRights // from TrustLevel on
 	Digest  object.Digest
 	Xattrs  []object.Xattr
 	// Keeps is Attr.Written of the file Ino, if the key keeps that file. It gets only the digest and the xattrs.
@@ -199,7 +200,8 @@ func (o *Publish) check() error {
 	if len(o.Xattrs) > object.XattrsMax || bytes > object.XattrBytes || max(len(o.Digest.ETag), len(o.Digest.Checksum)) > object.DigestMax {
 		return dfs.E2BIG
 	}
-	return nil
+	_, err := access.ParseACL(o.Rights.ACL)
+	return err
 }
 
 // file returns the draft, or an inode that the command does not write yet.
@@ -232,21 +234,24 @@ func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *row.Inode, k
 		}
 	}
 	if w.Unmade && err == nil {
-		dir, err = o.makeFolder(tx, dir, object.UploadsName, "")
+		dir, err = o.makeFolder(tx, dir, object.UploadsName, "", false)
 	}
 	for part, rest := object.Cut(key); object.IsFolder(part) && err == nil; part, rest = object.Cut(key) {
-		dir, err = o.makeFolder(tx, dir, object.Name(part), part)
+		dir, err = o.makeFolder(tx, dir, object.Name(part), part, strings.Count(key, "/") <= int(o.Rights.Closed))
 		key = rest
 	}
 	return dir, key, err
 }
 
-func (o *Publish) makeFolder(tx *tx, parent *row.Inode, name, part string) (*row.Inode, error) {
+func (o *Publish) makeFolder(tx *tx, parent *row.Inode, name, part string, private bool) (*row.Inode, error) {
 	ino, err := tx.nextIno()
 	if err != nil {
 		return nil, err
 	}
 	in := tx.newInode(ino, dfs.TypeDir|0o777)
+	if private {
+		in.Mode &^= groupAndOthers
+	}
 	in.Nlink, in.Parent, in.Layout, in.Area = 2, parent.Ino, parent.Layout, parent.Area
 	in.S3.Implied, in.S3.Uploads = true, o.Uploads
 	tx.created(in)
@@ -274,7 +279,7 @@ func (o *Publish) name(tx *tx, in, dir *row.Inode, part string, p *publishing) (
 		in.Mode &^= 0o077
 	}
 	inheritGroup(in, dir, &tx.c.Cred)
-	return cmp.Or(err, p.setRights(tx, in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
+	return cmp.Or(err, o.setRights(tx, in, dir, p), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
 }
 
 // setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats

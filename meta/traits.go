@@ -325,7 +325,7 @@ func (o *Publish) traits(f *Footprint) Traits {
 	if f.spot(&o.Spot); o.Drafted {
 		f.inode(o.Ino, true)
 	}
-	n := 64 + len(o.Key) + len(o.If.Match) + len(o.If.NoneMatch) + len(o.Digest.ETag) + len(o.Digest.Checksum) + loggedExtent*len(o.Extents)
+	n := 96 + len(o.Rights.ACL) + len(o.Key) + len(o.If.Match) + len(o.If.NoneMatch) + len(o.Digest.ETag) + len(o.Digest.Checksum) + loggedExtent*len(o.Extents)
 	for _, x := range o.Xattrs {
 		n += 12 + len(x.Name) + len(x.Value)
 	}

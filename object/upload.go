@@ -9,6 +9,7 @@ import (
 //
 //	UID/keys/KEY\x01ID   the record: an empty file with the policy and the xattrs of the object
 //	UID/parts/ID/NUMBER  a part
+//	UID/parts/ID/-NAME   a note of the gateway
 //
 // Each user has a folder that is closed to others, because the object may go to such a folder.
 type Upload struct {

@@ -24,12 +24,14 @@ type Target struct {
 	Layout dfs.Layout // of a part; 0: that of the folder
 	Joins  bool       // the bytes are those of parts, which count for quotas already
 	Part   dfs.Ino    // the change fails with ESTALE once this part is removed; 0: none
+
+	Rights *metapb.OldRights // of a copy from a snapshot
 }
 
 func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 	return &metapb.ObjectChange{
 		Kind: metapb.ObjectChange_PUBLISH, Scope: b.scope, Key: []byte(t.Key), Condition: conditionToProto(t.If), Etag: d.ETag, Checksum: d.Checksum, Xattrs: rpc.XattrsToProto(t.Xattrs),
-		Part: uint64(t.Part),
+		Part: uint64(t.Part), Rights: t.Rights,
 	}
 }
 

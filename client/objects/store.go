@@ -85,10 +85,13 @@ type Bucket struct {
 	store  *Store
 	scope  *metapb.Scope
 	folder *atomic.Uint64
+	copyTo []byte
 }
 
 // Bucket returns a bucket, without a request.
-func (s *Store) Bucket(scope *metapb.Scope) Bucket { return Bucket{s, scope, new(atomic.Uint64)} }
+func (s *Store) Bucket(scope *metapb.Scope) Bucket {
+	return Bucket{store: s, scope: scope, folder: new(atomic.Uint64)}
+}
 
 // Uploads returns the keys in the bucket's folder of uploads.
 func (b Bucket) Uploads() Bucket {
@@ -103,6 +106,12 @@ func (b Bucket) ByACL() Bucket {
 	return b
 }
 
+// CopiedTo returns the bucket as the source of a copy. The key is empty if the copy goes to another bucket.
+func (b Bucket) CopiedTo(key string) Bucket {
+	b.copyTo = append([]byte{}, key...)
+	return b
+}
+
 // Folder returns the bucket's folder, as far as a reply has named it.
 func (b Bucket) Folder() dfs.Ino { return dfs.Ino(b.folder.Load()) }
 
@@ -112,6 +121,8 @@ type Object struct {
 	Digest object.Digest
 	Xattrs []object.Xattr
 	Closed bool // its mode keeps others out, or that of a folder from the bucket down
+
+	Rights *metapb.OldRights // in a snapshot, after CopiedTo
 
 	extents []dfs.Extent
 	known   uint64 // extents has all up to this offset
@@ -149,11 +160,11 @@ func (b Bucket) find(ctx context.Context, req *metapb.FindObjectRequest) (reply 
 
 // Find returns an object that the user may read. With bytes, a small one can be read without a further request.
 func (b Bucket) Find(ctx context.Context, key string, bytes bool) (*Object, error) {
-	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte(key), Extents: bytes})
+	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte(key), Extents: bytes, CopyTo: b.copyTo})
 	if err != nil {
 		return nil, err
 	}
-	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed}
+	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, Rights: reply.Rights}
 	if bytes {
 		o.setExtents(reply.Extents, reply.More)
 	}

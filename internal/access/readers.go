@@ -21,6 +21,12 @@ func (g Gate) admits(cred *dfs.Cred, want uint32) bool {
 	return cred.UID == g.UID || May(&g.Attr, g.ACL, cred, want) == nil
 }
 
+// AdmitsAll reports whether every user has some rights.
+func (g Gate) AdmitsAll(want uint32) bool {
+	list, _ := ParseACL(g.ACL) // no invalid one is stored
+	return g.Mode&(g.Mode>>3)&want == want && !slices.ContainsFunc(list, func(e Entry) bool { return uint32(e.Perm)&want != want })
+}
+
 // stranger is a user or group that no inode and no ACL can name.
 const stranger = 1<<32 - 1
 

@@ -233,9 +233,10 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 	case c.Kind == metapb.ObjectChange_DRAFT:
 		return &meta.Draft{Folder: w.Folder, Ino: ino, Layout: dfs.Layout(c.Layout), Size: min(c.Size, meta.Unlimited), Joins: c.Joins}, k.Seen, nil
 	case c.Kind == metapb.ObjectChange_PUBLISH:
+		rights, umask := b.rightsOf(c)
 		return &meta.Publish{
 			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area), Keeps: c.Written,
-			Extents: rpc.ExtentsFromProto(c.Extents), Umask: c.Scope.GetActor().GetUmask(), Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
+			Extents: rpc.ExtentsFromProto(c.Extents), Umask: umask, Rights: rights, Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
 		}, k.Seen, nil
 	case c.Kind != metapb.ObjectChange_UNPUBLISH:
 		err = dfs.EOPNOTSUPP
@@ -246,6 +247,17 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}, k.Seen, nil
 	}
 	return nil, k.Seen, err
+}
+
+// rightsOf returns what bounds the permissions of a new object. Masters of older levels know only the umask.
+func (b *batch) rightsOf(c *metapb.ObjectChange) (_ meta.OldRights, umask uint32) {
+	old := meta.OldRights{Mode: c.Rights.GetMode(), GID: c.Rights.GetGid(), ACL: c.Rights.GetAcl(), Closed: c.Rights.GetClosed()}
+	if umask = c.Scope.GetActor().GetUmask(); b.group.Node().Level() >= meta.TrustLevel {
+		return old, umask
+	} else if old.Restricts() {
+		umask |= 0o077
+	}
+	return meta.OldRights{}, umask
 }
 
 // reserve finds room for commands in the quotas. With patient, mounts return their grants for that.

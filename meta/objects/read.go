@@ -28,10 +28,11 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		return nil, err
 	}
 	scope, err := l.scope(req.Session, req.Scope)
-	if err = cmp.Or(err, group.Bound("bytes of a key", len(req.Key), object.UploadKeyMax)); err != nil {
+	if err = cmp.Or(err, group.Bound("bytes of a key", max(len(req.Key), len(req.CopyTo)), object.UploadKeyMax)); err != nil {
 		return nil, err
 	}
 	var o meta.Object
+	var old meta.OldRights
 	out, extents, condition := &metapb.FindObjectReply{}, 0, conditionOf(req.Condition)
 	if req.Extents {
 		extents = foundExtents
@@ -39,8 +40,8 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	err = l.inBucket(ctx, l.group.Read, scope, func(k *meta.Keys) (err error) {
 		if out.Bucket = uint64(k.Bucket); req.Place {
 			o.Attr, err = k.Place(string(req.Key), &condition)
-		} else {
-			o, err = k.Find(string(req.Key), extents)
+		} else if o, err = k.Find(string(req.Key), extents); err == nil && req.CopyTo != nil {
+			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
 		}
 		return err
 	})
@@ -50,6 +51,9 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	if out.Layout, out.Area = uint32(o.Attr.Layout), uint64(o.Attr.Area); !req.Place {
 		out.Attr, out.Etag, out.Checksum, out.Closed = rpc.AttrToProto(&o.Attr), o.Digest.ETag, o.Digest.Checksum, o.Closed
 		out.Extents, out.More, out.Xattrs = rpc.ExtentsToProto(o.Extents), o.More, rpc.XattrsToProto(o.Xattrs)
+	}
+	if old.Mode != 0 {
+		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed}
 	}
 	return out, nil
 }

@@ -6155,6 +6155,7 @@ type Publish struct {
 	Checksum      []byte                 `protobuf:"bytes,10,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Xattrs        []*Publish_Xattr       `protobuf:"bytes,11,rep,name=xattrs,proto3" json:"xattrs,omitempty"`
 	Keeps         uint64                 `protobuf:"varint,12,opt,name=keeps,proto3" json:"keeps,omitempty"`
+	Rights        *Publish_OldRights     `protobuf:"bytes,13,opt,name=rights,proto3" json:"rights,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6271,6 +6272,13 @@ func (x *Publish) GetKeeps() uint64 {
 		return x.Keeps
 	}
 	return 0
+}
+
+func (x *Publish) GetRights() *Publish_OldRights {
+	if x != nil {
+		return x.Rights
+	}
+	return nil
 }
 
 type Unpublish struct {
@@ -6684,6 +6692,74 @@ func (x *Publish_Xattr) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+type Publish_OldRights struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Acl           []byte                 `protobuf:"bytes,3,opt,name=acl,proto3" json:"acl,omitempty"`
+	Closed        uint32                 `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Publish_OldRights) Reset() {
+	*x = Publish_OldRights{}
+	mi := &file_log_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Publish_OldRights) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Publish_OldRights) ProtoMessage() {}
+
+func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Publish_OldRights.ProtoReflect.Descriptor instead.
+func (*Publish_OldRights) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{77, 1}
+}
+
+func (x *Publish_OldRights) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Publish_OldRights) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *Publish_OldRights) GetAcl() []byte {
+	if x != nil {
+		return x.Acl
+	}
+	return nil
+}
+
+func (x *Publish_OldRights) GetClosed() uint32 {
+	if x != nil {
+		return x.Closed
+	}
+	return 0
 }
 
 var File_log_proto protoreflect.FileDescriptor
@@ -7166,7 +7242,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\xac\x03\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\xc0\x04\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -7180,10 +7256,16 @@ const file_log_proto_rawDesc = "" +
 	"\bchecksum\x18\n" +
 	" \x01(\fR\bchecksum\x121\n" +
 	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x12\x14\n" +
-	"\x05keeps\x18\f \x01(\x04R\x05keeps\x1a1\n" +
+	"\x05keeps\x18\f \x01(\x04R\x05keeps\x125\n" +
+	"\x06rights\x18\r \x01(\v2\x1d.dfs.log.v1.Publish.OldRightsR\x06rights\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xaa\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x1a[\n" +
+	"\tOldRights\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
+	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
+	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
+	"\x06closed\x18\x04 \x01(\rR\x06closed\"\xaa\x01\n" +
 	"\tUnpublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x16\n" +
@@ -7217,93 +7299,94 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_log_proto_goTypes = []any{
-	(*Batch)(nil),           // 0: dfs.log.v1.Batch
-	(*Time)(nil),            // 1: dfs.log.v1.Time
-	(*Cred)(nil),            // 2: dfs.log.v1.Cred
-	(*Extent)(nil),          // 3: dfs.log.v1.Extent
-	(*Command)(nil),         // 4: dfs.log.v1.Command
-	(*Create)(nil),          // 5: dfs.log.v1.Create
-	(*Link)(nil),            // 6: dfs.log.v1.Link
-	(*Unlink)(nil),          // 7: dfs.log.v1.Unlink
-	(*Rmdir)(nil),           // 8: dfs.log.v1.Rmdir
-	(*Rename)(nil),          // 9: dfs.log.v1.Rename
-	(*SetAttr)(nil),         // 10: dfs.log.v1.SetAttr
-	(*SetXattr)(nil),        // 11: dfs.log.v1.SetXattr
-	(*RemoveXattr)(nil),     // 12: dfs.log.v1.RemoveXattr
-	(*Commit)(nil),          // 13: dfs.log.v1.Commit
-	(*Replay)(nil),          // 14: dfs.log.v1.Replay
-	(*FileCommit)(nil),      // 15: dfs.log.v1.FileCommit
-	(*ChunkCommit)(nil),     // 16: dfs.log.v1.ChunkCommit
-	(*Lock)(nil),            // 17: dfs.log.v1.Lock
-	(*SetLock)(nil),         // 18: dfs.log.v1.SetLock
-	(*PutLocks)(nil),        // 19: dfs.log.v1.PutLocks
-	(*Fallocate)(nil),       // 20: dfs.log.v1.Fallocate
-	(*CopyRange)(nil),       // 21: dfs.log.v1.CopyRange
-	(*SetPresent)(nil),      // 22: dfs.log.v1.SetPresent
-	(*Access)(nil),          // 23: dfs.log.v1.Access
-	(*SetPolicy)(nil),       // 24: dfs.log.v1.SetPolicy
-	(*GrantIDs)(nil),        // 25: dfs.log.v1.GrantIDs
-	(*OpenSession)(nil),     // 26: dfs.log.v1.OpenSession
-	(*CloseSession)(nil),    // 27: dfs.log.v1.CloseSession
-	(*Reap)(nil),            // 28: dfs.log.v1.Reap
-	(*DropChunks)(nil),      // 29: dfs.log.v1.DropChunks
-	(*Bootstrap)(nil),       // 30: dfs.log.v1.Bootstrap
-	(*Server)(nil),          // 31: dfs.log.v1.Server
-	(*Acting)(nil),          // 32: dfs.log.v1.Acting
-	(*PutMap)(nil),          // 33: dfs.log.v1.PutMap
-	(*SplitGroups)(nil),     // 34: dfs.log.v1.SplitGroups
-	(*PutMaster)(nil),       // 35: dfs.log.v1.PutMaster
-	(*RemoveMaster)(nil),    // 36: dfs.log.v1.RemoveMaster
-	(*SetConfig)(nil),       // 37: dfs.log.v1.SetConfig
-	(*SetLevel)(nil),        // 38: dfs.log.v1.SetLevel
-	(*SetPhase)(nil),        // 39: dfs.log.v1.SetPhase
-	(*VoidLeases)(nil),      // 40: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),      // 41: dfs.log.v1.PutEntries
-	(*PutArea)(nil),         // 42: dfs.log.v1.PutArea
-	(*EndArea)(nil),         // 43: dfs.log.v1.EndArea
-	(*Entrance)(nil),        // 44: dfs.log.v1.Entrance
-	(*Entry)(nil),           // 45: dfs.log.v1.Entry
-	(*PutJob)(nil),          // 46: dfs.log.v1.PutJob
-	(*Place)(nil),           // 47: dfs.log.v1.Place
-	(*StartTreeJob)(nil),    // 48: dfs.log.v1.StartTreeJob
-	(*BeginClone)(nil),      // 49: dfs.log.v1.BeginClone
-	(*ContinueClone)(nil),   // 50: dfs.log.v1.ContinueClone
-	(*Prune)(nil),           // 51: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),     // 52: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),      // 53: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),     // 54: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),     // 55: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),    // 56: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),  // 57: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 58: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 59: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 60: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 61: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 62: dfs.log.v1.Purge
-	(*Recover)(nil),         // 63: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 64: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 65: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 66: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 67: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 68: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),  // 69: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),      // 70: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 71: dfs.log.v1.Refuse
-	(*Spot)(nil),            // 72: dfs.log.v1.Spot
-	(*Condition)(nil),       // 73: dfs.log.v1.Condition
-	(*Draft)(nil),           // 74: dfs.log.v1.Draft
-	(*Fill)(nil),            // 75: dfs.log.v1.Fill
-	(*Splice)(nil),          // 76: dfs.log.v1.Splice
-	(*Publish)(nil),         // 77: dfs.log.v1.Publish
-	(*Unpublish)(nil),       // 78: dfs.log.v1.Unpublish
-	(*Order)(nil),           // 79: dfs.log.v1.Order
-	(*MakeVolume)(nil),      // 80: dfs.log.v1.MakeVolume
-	(*RemoveVolume)(nil),    // 81: dfs.log.v1.RemoveVolume
-	(*ForgetVolume)(nil),    // 82: dfs.log.v1.ForgetVolume
-	(*Repoint_Row)(nil),     // 83: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),   // 84: dfs.log.v1.Publish.Xattr
+	(*Batch)(nil),             // 0: dfs.log.v1.Batch
+	(*Time)(nil),              // 1: dfs.log.v1.Time
+	(*Cred)(nil),              // 2: dfs.log.v1.Cred
+	(*Extent)(nil),            // 3: dfs.log.v1.Extent
+	(*Command)(nil),           // 4: dfs.log.v1.Command
+	(*Create)(nil),            // 5: dfs.log.v1.Create
+	(*Link)(nil),              // 6: dfs.log.v1.Link
+	(*Unlink)(nil),            // 7: dfs.log.v1.Unlink
+	(*Rmdir)(nil),             // 8: dfs.log.v1.Rmdir
+	(*Rename)(nil),            // 9: dfs.log.v1.Rename
+	(*SetAttr)(nil),           // 10: dfs.log.v1.SetAttr
+	(*SetXattr)(nil),          // 11: dfs.log.v1.SetXattr
+	(*RemoveXattr)(nil),       // 12: dfs.log.v1.RemoveXattr
+	(*Commit)(nil),            // 13: dfs.log.v1.Commit
+	(*Replay)(nil),            // 14: dfs.log.v1.Replay
+	(*FileCommit)(nil),        // 15: dfs.log.v1.FileCommit
+	(*ChunkCommit)(nil),       // 16: dfs.log.v1.ChunkCommit
+	(*Lock)(nil),              // 17: dfs.log.v1.Lock
+	(*SetLock)(nil),           // 18: dfs.log.v1.SetLock
+	(*PutLocks)(nil),          // 19: dfs.log.v1.PutLocks
+	(*Fallocate)(nil),         // 20: dfs.log.v1.Fallocate
+	(*CopyRange)(nil),         // 21: dfs.log.v1.CopyRange
+	(*SetPresent)(nil),        // 22: dfs.log.v1.SetPresent
+	(*Access)(nil),            // 23: dfs.log.v1.Access
+	(*SetPolicy)(nil),         // 24: dfs.log.v1.SetPolicy
+	(*GrantIDs)(nil),          // 25: dfs.log.v1.GrantIDs
+	(*OpenSession)(nil),       // 26: dfs.log.v1.OpenSession
+	(*CloseSession)(nil),      // 27: dfs.log.v1.CloseSession
+	(*Reap)(nil),              // 28: dfs.log.v1.Reap
+	(*DropChunks)(nil),        // 29: dfs.log.v1.DropChunks
+	(*Bootstrap)(nil),         // 30: dfs.log.v1.Bootstrap
+	(*Server)(nil),            // 31: dfs.log.v1.Server
+	(*Acting)(nil),            // 32: dfs.log.v1.Acting
+	(*PutMap)(nil),            // 33: dfs.log.v1.PutMap
+	(*SplitGroups)(nil),       // 34: dfs.log.v1.SplitGroups
+	(*PutMaster)(nil),         // 35: dfs.log.v1.PutMaster
+	(*RemoveMaster)(nil),      // 36: dfs.log.v1.RemoveMaster
+	(*SetConfig)(nil),         // 37: dfs.log.v1.SetConfig
+	(*SetLevel)(nil),          // 38: dfs.log.v1.SetLevel
+	(*SetPhase)(nil),          // 39: dfs.log.v1.SetPhase
+	(*VoidLeases)(nil),        // 40: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),        // 41: dfs.log.v1.PutEntries
+	(*PutArea)(nil),           // 42: dfs.log.v1.PutArea
+	(*EndArea)(nil),           // 43: dfs.log.v1.EndArea
+	(*Entrance)(nil),          // 44: dfs.log.v1.Entrance
+	(*Entry)(nil),             // 45: dfs.log.v1.Entry
+	(*PutJob)(nil),            // 46: dfs.log.v1.PutJob
+	(*Place)(nil),             // 47: dfs.log.v1.Place
+	(*StartTreeJob)(nil),      // 48: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),        // 49: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),     // 50: dfs.log.v1.ContinueClone
+	(*Prune)(nil),             // 51: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),       // 52: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),        // 53: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),       // 54: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),       // 55: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),      // 56: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),    // 57: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),             // 58: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil),   // 59: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),      // 60: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),           // 61: dfs.log.v1.Repoint
+	(*Purge)(nil),             // 62: dfs.log.v1.Purge
+	(*Recover)(nil),           // 63: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),      // 64: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),           // 65: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),         // 66: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),           // 67: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),          // 68: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),    // 69: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),        // 70: dfs.log.v1.CountQuota
+	(*Refuse)(nil),            // 71: dfs.log.v1.Refuse
+	(*Spot)(nil),              // 72: dfs.log.v1.Spot
+	(*Condition)(nil),         // 73: dfs.log.v1.Condition
+	(*Draft)(nil),             // 74: dfs.log.v1.Draft
+	(*Fill)(nil),              // 75: dfs.log.v1.Fill
+	(*Splice)(nil),            // 76: dfs.log.v1.Splice
+	(*Publish)(nil),           // 77: dfs.log.v1.Publish
+	(*Unpublish)(nil),         // 78: dfs.log.v1.Unpublish
+	(*Order)(nil),             // 79: dfs.log.v1.Order
+	(*MakeVolume)(nil),        // 80: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),      // 81: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),      // 82: dfs.log.v1.ForgetVolume
+	(*Repoint_Row)(nil),       // 83: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),     // 84: dfs.log.v1.Publish.Xattr
+	(*Publish_OldRights)(nil), // 85: dfs.log.v1.Publish.OldRights
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -7406,15 +7489,16 @@ var file_log_proto_depIdxs = []int32{
 	73,  // 97: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
 	3,   // 98: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
 	84,  // 99: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	72,  // 100: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	73,  // 101: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 102: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 103: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	104, // [104:104] is the sub-list for method output_type
-	104, // [104:104] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	85,  // 100: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
+	72,  // 101: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	73,  // 102: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 103: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 104: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7499,7 +7583,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   85,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -76,7 +76,7 @@ func (x ObjectChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ObjectChange_Kind.Descriptor instead.
 func (ObjectChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11, 0}
+	return file_objects_proto_rawDescGZIP(), []int{12, 0}
 }
 
 // Actor is a user who reaches files through a folder.
@@ -362,6 +362,7 @@ type FindObjectRequest struct {
 	Place         bool                   `protobuf:"varint,4,opt,name=place,proto3" json:"place,omitempty"`        // the user wants to write the key, and gets only layout and area
 	Condition     *Condition             `protobuf:"bytes,5,opt,name=condition,proto3" json:"condition,omitempty"` // with place
 	Extents       bool                   `protobuf:"varint,6,opt,name=extents,proto3" json:"extents,omitempty"`
+	CopyTo        []byte                 `protobuf:"bytes,7,opt,name=copy_to,json=copyTo,proto3,oneof" json:"copy_to,omitempty"` // the key of a copy in the same bucket; empty: it is in another one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -438,6 +439,13 @@ func (x *FindObjectRequest) GetExtents() bool {
 	return false
 }
 
+func (x *FindObjectRequest) GetCopyTo() []byte {
+	if x != nil {
+		return x.CopyTo
+	}
+	return nil
+}
+
 type FindObjectReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // ENXIO: the bucket has no folder
@@ -451,6 +459,7 @@ type FindObjectReply struct {
 	Area          uint64                 `protobuf:"varint,9,opt,name=area,proto3" json:"area,omitempty"`
 	Bucket        uint64                 `protobuf:"varint,10,opt,name=bucket,proto3" json:"bucket,omitempty"` // its folder
 	Closed        bool                   `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"` // the mode of the object or of one of its folders keeps others out
+	Rights        *OldRights             `protobuf:"bytes,12,opt,name=rights,proto3" json:"rights,omitempty"`  // with copy_to, in a snapshot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,6 +571,82 @@ func (x *FindObjectReply) GetClosed() bool {
 	return false
 }
 
+func (x *FindObjectReply) GetRights() *OldRights {
+	if x != nil {
+		return x.Rights
+	}
+	return nil
+}
+
+// OldRights bounds the permissions of a copy from a snapshot. See meta.OldRights.
+type OldRights struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Acl           []byte                 `protobuf:"bytes,3,opt,name=acl,proto3" json:"acl,omitempty"`
+	Closed        uint32                 `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OldRights) Reset() {
+	*x = OldRights{}
+	mi := &file_objects_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldRights) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldRights) ProtoMessage() {}
+
+func (x *OldRights) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldRights.ProtoReflect.Descriptor instead.
+func (*OldRights) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *OldRights) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *OldRights) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *OldRights) GetAcl() []byte {
+	if x != nil {
+		return x.Acl
+	}
+	return nil
+}
+
+func (x *OldRights) GetClosed() uint32 {
+	if x != nil {
+		return x.Closed
+	}
+	return 0
+}
+
 type HoldObjectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -575,7 +660,7 @@ type HoldObjectRequest struct {
 
 func (x *HoldObjectRequest) Reset() {
 	*x = HoldObjectRequest{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -587,7 +672,7 @@ func (x *HoldObjectRequest) String() string {
 func (*HoldObjectRequest) ProtoMessage() {}
 
 func (x *HoldObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -600,7 +685,7 @@ func (x *HoldObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldObjectRequest.ProtoReflect.Descriptor instead.
 func (*HoldObjectRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HoldObjectRequest) GetSession() uint64 {
@@ -652,7 +737,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -664,7 +749,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -677,7 +762,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListKeysRequest) GetSession() uint64 {
@@ -734,7 +819,7 @@ type ListKeysReply struct {
 
 func (x *ListKeysReply) Reset() {
 	*x = ListKeysReply{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +831,7 @@ func (x *ListKeysReply) String() string {
 func (*ListKeysReply) ProtoMessage() {}
 
 func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +844,7 @@ func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysReply.ProtoReflect.Descriptor instead.
 func (*ListKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListKeysReply) GetErrno() uint32 {
@@ -806,7 +891,7 @@ type ListedKey struct {
 
 func (x *ListedKey) Reset() {
 	*x = ListedKey{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +903,7 @@ func (x *ListedKey) String() string {
 func (*ListedKey) ProtoMessage() {}
 
 func (x *ListedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +916,7 @@ func (x *ListedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedKey.ProtoReflect.Descriptor instead.
 func (*ListedKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListedKey) GetKey() string {
@@ -902,7 +987,7 @@ type ChangeObjectsRequest struct {
 
 func (x *ChangeObjectsRequest) Reset() {
 	*x = ChangeObjectsRequest{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +999,7 @@ func (x *ChangeObjectsRequest) String() string {
 func (*ChangeObjectsRequest) ProtoMessage() {}
 
 func (x *ChangeObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1012,7 @@ func (x *ChangeObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChangeObjectsRequest) GetSession() uint64 {
@@ -980,13 +1065,14 @@ type ObjectChange struct {
 	Joins         bool                   `protobuf:"varint,17,opt,name=joins,proto3" json:"joins,omitempty"`
 	Size          uint64                 `protobuf:"varint,18,opt,name=size,proto3" json:"size,omitempty"`
 	Part          uint64                 `protobuf:"varint,19,opt,name=part,proto3" json:"part,omitempty"` // a PUBLISH gets ESTALE if this file has no name any more; 0: none
+	Rights        *OldRights             `protobuf:"bytes,20,opt,name=rights,proto3" json:"rights,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1084,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1097,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ObjectChange) GetSeq() uint64 {
@@ -1147,6 +1233,13 @@ func (x *ObjectChange) GetPart() uint64 {
 	return 0
 }
 
+func (x *ObjectChange) GetRights() *OldRights {
+	if x != nil {
+		return x.Rights
+	}
+	return nil
+}
+
 // AccessKey is also the value of an entry.
 type AccessKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1166,7 +1259,7 @@ type AccessKey struct {
 
 func (x *AccessKey) Reset() {
 	*x = AccessKey{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1271,7 @@ func (x *AccessKey) String() string {
 func (*AccessKey) ProtoMessage() {}
 
 func (x *AccessKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1284,7 @@ func (x *AccessKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessKey.ProtoReflect.Descriptor instead.
 func (*AccessKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AccessKey) GetId() string {
@@ -1281,7 +1374,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1386,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1399,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Bucket) GetName() string {
@@ -1376,7 +1469,7 @@ type RegisteredRequest struct {
 
 func (x *RegisteredRequest) Reset() {
 	*x = RegisteredRequest{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1481,7 @@ func (x *RegisteredRequest) String() string {
 func (*RegisteredRequest) ProtoMessage() {}
 
 func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1494,7 @@ func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredRequest.ProtoReflect.Descriptor instead.
 func (*RegisteredRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisteredRequest) GetSession() uint64 {
@@ -1436,7 +1529,7 @@ type RegisteredReply struct {
 
 func (x *RegisteredReply) Reset() {
 	*x = RegisteredReply{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1541,7 @@ func (x *RegisteredReply) String() string {
 func (*RegisteredReply) ProtoMessage() {}
 
 func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1554,7 @@ func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredReply.ProtoReflect.Descriptor instead.
 func (*RegisteredReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegisteredReply) GetAccessKey() *AccessKey {
@@ -1496,7 +1589,7 @@ type PutBucketRequest struct {
 
 func (x *PutBucketRequest) Reset() {
 	*x = PutBucketRequest{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1601,7 @@ func (x *PutBucketRequest) String() string {
 func (*PutBucketRequest) ProtoMessage() {}
 
 func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1614,7 @@ func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketRequest.ProtoReflect.Descriptor instead.
 func (*PutBucketRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutBucketRequest) GetBucket() *Bucket {
@@ -1554,7 +1647,7 @@ type PutBucketReply struct {
 
 func (x *PutBucketReply) Reset() {
 	*x = PutBucketReply{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1659,7 @@ func (x *PutBucketReply) String() string {
 func (*PutBucketReply) ProtoMessage() {}
 
 func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1672,7 @@ func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketReply.ProtoReflect.Descriptor instead.
 func (*PutBucketReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PutBucketReply) GetErrno() uint32 {
@@ -1599,7 +1692,7 @@ type RegistryPage struct {
 
 func (x *RegistryPage) Reset() {
 	*x = RegistryPage{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1704,7 @@ func (x *RegistryPage) String() string {
 func (*RegistryPage) ProtoMessage() {}
 
 func (x *RegistryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1717,7 @@ func (x *RegistryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryPage.ProtoReflect.Descriptor instead.
 func (*RegistryPage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegistryPage) GetFrom() uint64 {
@@ -1652,7 +1745,7 @@ type BucketsReply struct {
 
 func (x *BucketsReply) Reset() {
 	*x = BucketsReply{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1757,7 @@ func (x *BucketsReply) String() string {
 func (*BucketsReply) ProtoMessage() {}
 
 func (x *BucketsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1770,7 @@ func (x *BucketsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketsReply.ProtoReflect.Descriptor instead.
 func (*BucketsReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BucketsReply) GetBuckets() []*Bucket {
@@ -1711,7 +1804,7 @@ type AccessKeysReply struct {
 
 func (x *AccessKeysReply) Reset() {
 	*x = AccessKeysReply{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1816,7 @@ func (x *AccessKeysReply) String() string {
 func (*AccessKeysReply) ProtoMessage() {}
 
 func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1829,7 @@ func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessKeysReply.ProtoReflect.Descriptor instead.
 func (*AccessKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AccessKeysReply) GetKeys() []*AccessKey {
@@ -1781,14 +1874,17 @@ const file_objects_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x03H\x00R\x04size\x88\x01\x01\x12\x19\n" +
 	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01B\a\n" +
 	"\x05_sizeB\b\n" +
-	"\x06_mtime\"\xcf\x01\n" +
+	"\x06_mtime\"\xf9\x01\n" +
 	"\x11FindObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x14\n" +
 	"\x05place\x18\x04 \x01(\bR\x05place\x124\n" +
 	"\tcondition\x18\x05 \x01(\v2\x16.dfs.meta.v1.ConditionR\tcondition\x12\x18\n" +
-	"\aextents\x18\x06 \x01(\bR\aextents\"\xcf\x02\n" +
+	"\aextents\x18\x06 \x01(\bR\aextents\x12\x1c\n" +
+	"\acopy_to\x18\a \x01(\fH\x00R\x06copyTo\x88\x01\x01B\n" +
+	"\n" +
+	"\b_copy_to\"\xff\x02\n" +
 	"\x0fFindObjectReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x12\n" +
@@ -1801,7 +1897,13 @@ const file_objects_proto_rawDesc = "" +
 	"\x04area\x18\t \x01(\x04R\x04area\x12\x16\n" +
 	"\x06bucket\x18\n" +
 	" \x01(\x04R\x06bucket\x12\x16\n" +
-	"\x06closed\x18\v \x01(\bR\x06closed\"}\n" +
+	"\x06closed\x18\v \x01(\bR\x06closed\x12.\n" +
+	"\x06rights\x18\f \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\"[\n" +
+	"\tOldRights\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
+	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
+	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
+	"\x06closed\x18\x04 \x01(\rR\x06closed\"}\n" +
 	"\x11HoldObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +
@@ -1833,7 +1935,7 @@ const file_objects_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\x12\x16\n" +
-	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xb1\x05\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xe1\x05\n" +
 	"\fObjectChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.dfs.meta.v1.ObjectChange.KindR\x04kind\x12(\n" +
@@ -1854,7 +1956,8 @@ const file_objects_proto_rawDesc = "" +
 	"\awritten\x18\x10 \x01(\x04R\awritten\x12\x14\n" +
 	"\x05joins\x18\x11 \x01(\bR\x05joins\x12\x12\n" +
 	"\x04size\x18\x12 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04part\x18\x13 \x01(\x04R\x04part\"O\n" +
+	"\x04part\x18\x13 \x01(\x04R\x04part\x12.\n" +
+	"\x06rights\x18\x14 \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\"O\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06CHUNKS\x10\x00\x12\t\n" +
@@ -1949,7 +2052,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_objects_proto_goTypes = []any{
 	(ObjectChange_Kind)(0),       // 0: dfs.meta.v1.ObjectChange.Kind
 	(*Actor)(nil),                // 1: dfs.meta.v1.Actor
@@ -1958,85 +2061,88 @@ var file_objects_proto_goTypes = []any{
 	(*Condition)(nil),            // 4: dfs.meta.v1.Condition
 	(*FindObjectRequest)(nil),    // 5: dfs.meta.v1.FindObjectRequest
 	(*FindObjectReply)(nil),      // 6: dfs.meta.v1.FindObjectReply
-	(*HoldObjectRequest)(nil),    // 7: dfs.meta.v1.HoldObjectRequest
-	(*ListKeysRequest)(nil),      // 8: dfs.meta.v1.ListKeysRequest
-	(*ListKeysReply)(nil),        // 9: dfs.meta.v1.ListKeysReply
-	(*ListedKey)(nil),            // 10: dfs.meta.v1.ListedKey
-	(*ChangeObjectsRequest)(nil), // 11: dfs.meta.v1.ChangeObjectsRequest
-	(*ObjectChange)(nil),         // 12: dfs.meta.v1.ObjectChange
-	(*AccessKey)(nil),            // 13: dfs.meta.v1.AccessKey
-	(*Bucket)(nil),               // 14: dfs.meta.v1.Bucket
-	(*RegisteredRequest)(nil),    // 15: dfs.meta.v1.RegisteredRequest
-	(*RegisteredReply)(nil),      // 16: dfs.meta.v1.RegisteredReply
-	(*PutBucketRequest)(nil),     // 17: dfs.meta.v1.PutBucketRequest
-	(*PutBucketReply)(nil),       // 18: dfs.meta.v1.PutBucketReply
-	(*RegistryPage)(nil),         // 19: dfs.meta.v1.RegistryPage
-	(*BucketsReply)(nil),         // 20: dfs.meta.v1.BucketsReply
-	(*AccessKeysReply)(nil),      // 21: dfs.meta.v1.AccessKeysReply
-	nil,                          // 22: dfs.meta.v1.AccessKey.SealedEntry
-	nil,                          // 23: dfs.meta.v1.Bucket.SettingsEntry
-	(*Cred)(nil),                 // 24: dfs.meta.v1.Cred
-	(*Attr)(nil),                 // 25: dfs.meta.v1.Attr
-	(*Extent)(nil),               // 26: dfs.meta.v1.Extent
-	(*Commit)(nil),               // 27: dfs.meta.v1.Commit
-	(*CopyRange)(nil),            // 28: dfs.meta.v1.CopyRange
-	(*Lease)(nil),                // 29: dfs.meta.v1.Lease
-	(*ExtentsReply)(nil),         // 30: dfs.meta.v1.ExtentsReply
-	(*MutateReply)(nil),          // 31: dfs.meta.v1.MutateReply
+	(*OldRights)(nil),            // 7: dfs.meta.v1.OldRights
+	(*HoldObjectRequest)(nil),    // 8: dfs.meta.v1.HoldObjectRequest
+	(*ListKeysRequest)(nil),      // 9: dfs.meta.v1.ListKeysRequest
+	(*ListKeysReply)(nil),        // 10: dfs.meta.v1.ListKeysReply
+	(*ListedKey)(nil),            // 11: dfs.meta.v1.ListedKey
+	(*ChangeObjectsRequest)(nil), // 12: dfs.meta.v1.ChangeObjectsRequest
+	(*ObjectChange)(nil),         // 13: dfs.meta.v1.ObjectChange
+	(*AccessKey)(nil),            // 14: dfs.meta.v1.AccessKey
+	(*Bucket)(nil),               // 15: dfs.meta.v1.Bucket
+	(*RegisteredRequest)(nil),    // 16: dfs.meta.v1.RegisteredRequest
+	(*RegisteredReply)(nil),      // 17: dfs.meta.v1.RegisteredReply
+	(*PutBucketRequest)(nil),     // 18: dfs.meta.v1.PutBucketRequest
+	(*PutBucketReply)(nil),       // 19: dfs.meta.v1.PutBucketReply
+	(*RegistryPage)(nil),         // 20: dfs.meta.v1.RegistryPage
+	(*BucketsReply)(nil),         // 21: dfs.meta.v1.BucketsReply
+	(*AccessKeysReply)(nil),      // 22: dfs.meta.v1.AccessKeysReply
+	nil,                          // 23: dfs.meta.v1.AccessKey.SealedEntry
+	nil,                          // 24: dfs.meta.v1.Bucket.SettingsEntry
+	(*Cred)(nil),                 // 25: dfs.meta.v1.Cred
+	(*Attr)(nil),                 // 26: dfs.meta.v1.Attr
+	(*Extent)(nil),               // 27: dfs.meta.v1.Extent
+	(*Commit)(nil),               // 28: dfs.meta.v1.Commit
+	(*CopyRange)(nil),            // 29: dfs.meta.v1.CopyRange
+	(*Lease)(nil),                // 30: dfs.meta.v1.Lease
+	(*ExtentsReply)(nil),         // 31: dfs.meta.v1.ExtentsReply
+	(*MutateReply)(nil),          // 32: dfs.meta.v1.MutateReply
 }
 var file_objects_proto_depIdxs = []int32{
-	24, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
+	25, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
 	1,  // 1: dfs.meta.v1.Scope.actor:type_name -> dfs.meta.v1.Actor
 	2,  // 2: dfs.meta.v1.FindObjectRequest.scope:type_name -> dfs.meta.v1.Scope
 	4,  // 3: dfs.meta.v1.FindObjectRequest.condition:type_name -> dfs.meta.v1.Condition
-	25, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
+	26, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
 	3,  // 5: dfs.meta.v1.FindObjectReply.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	26, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
-	2,  // 7: dfs.meta.v1.ListKeysRequest.scope:type_name -> dfs.meta.v1.Scope
-	10, // 8: dfs.meta.v1.ListKeysReply.keys:type_name -> dfs.meta.v1.ListedKey
-	12, // 9: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
-	0,  // 10: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
-	2,  // 11: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
-	26, // 12: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
-	3,  // 13: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	4,  // 14: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
-	27, // 15: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
-	28, // 16: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
-	22, // 17: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
-	1,  // 18: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
-	1,  // 19: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
-	23, // 20: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
-	13, // 21: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
-	14, // 22: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
-	29, // 23: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
-	14, // 24: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
-	14, // 25: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
-	13, // 26: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
-	5,  // 27: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
-	7,  // 28: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
-	8,  // 29: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
-	11, // 30: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
-	15, // 31: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
-	17, // 32: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
-	19, // 33: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
-	13, // 34: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
-	13, // 35: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
-	19, // 36: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
-	6,  // 37: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
-	30, // 38: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
-	9,  // 39: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
-	31, // 40: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
-	16, // 41: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
-	18, // 42: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
-	20, // 43: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
-	13, // 44: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
-	13, // 45: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
-	21, // 46: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
-	37, // [37:47] is the sub-list for method output_type
-	27, // [27:37] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	27, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
+	7,  // 7: dfs.meta.v1.FindObjectReply.rights:type_name -> dfs.meta.v1.OldRights
+	2,  // 8: dfs.meta.v1.ListKeysRequest.scope:type_name -> dfs.meta.v1.Scope
+	11, // 9: dfs.meta.v1.ListKeysReply.keys:type_name -> dfs.meta.v1.ListedKey
+	13, // 10: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
+	0,  // 11: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
+	2,  // 12: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
+	27, // 13: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
+	3,  // 14: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
+	4,  // 15: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
+	28, // 16: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
+	29, // 17: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
+	7,  // 18: dfs.meta.v1.ObjectChange.rights:type_name -> dfs.meta.v1.OldRights
+	23, // 19: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
+	1,  // 20: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
+	1,  // 21: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
+	24, // 22: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
+	14, // 23: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
+	15, // 24: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
+	30, // 25: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
+	15, // 26: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
+	15, // 27: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
+	14, // 28: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
+	5,  // 29: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
+	8,  // 30: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
+	9,  // 31: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
+	12, // 32: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
+	16, // 33: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
+	18, // 34: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
+	20, // 35: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
+	14, // 36: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
+	14, // 37: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
+	20, // 38: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
+	6,  // 39: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
+	31, // 40: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
+	10, // 41: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
+	32, // 42: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
+	17, // 43: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
+	19, // 44: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
+	21, // 45: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
+	14, // 46: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
+	14, // 47: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
+	22, // 48: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
+	39, // [39:49] is the sub-list for method output_type
+	29, // [29:39] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -2046,14 +2152,15 @@ func file_objects_proto_init() {
 	}
 	file_meta_proto_init()
 	file_objects_proto_msgTypes[3].OneofWrappers = []any{}
-	file_objects_proto_msgTypes[19].OneofWrappers = []any{}
+	file_objects_proto_msgTypes[4].OneofWrappers = []any{}
+	file_objects_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

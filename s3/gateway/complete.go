@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -66,6 +67,9 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	if in.MpuObjectSize != nil && *in.MpuObjectSize != t.Size {
 		return nil, s3err.GetIncorrectMpObjectSizeErr(t.Size, *in.MpuObjectSize)
 	}
+	if t.Rights, err = u.notedRights(r.ctx); err != nil {
+		return nil, err
+	}
 	t.Xattrs = withParts(withXattr(slices.Clone(u.record.Xattrs), object.UploadXattr, u.ID), parts, u.algorithm != "")
 	etag, err := backend.ComputeMultipartETagFromPartETags(in.MultipartUpload.Parts)
 	sum, sumErr := u.checksumOf(parts)
@@ -101,6 +105,8 @@ func (u *multipart) chosen(ctx context.Context, named []types.CompletedPart) (pa
 			// On a mount, the user can move a file here without the right to read it.
 			if _, wanted := stored[k.Key]; wanted && k.Uid == u.record.Attr.UID {
 				stored[k.Key] = k
+			} else if strings.HasPrefix(k.Key, u.Parts()+rightsNote) {
+				u.notes = append(u.notes, k.Key)
 			}
 		}
 		return nil

@@ -31,7 +31,11 @@ func (r *request) original(header, owner string) (o original, err error) {
 	if o.bucket, err = r.enter(name, owner); err != nil {
 		return o, err
 	}
-	o.key = key
+	target := ""
+	if o.bucket.entry.Name == r.bucket.entry.Name {
+		target = r.key
+	}
+	o.key, o.bucket.Bucket = key, o.bucket.CopiedTo(target)
 	if o.Object, err = r.find(o.bucket, wish{action: "s3:GetObject", grant: read, key: key, version: version}, false); err != nil {
 		return o, err
 	}
@@ -82,7 +86,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if same && in.MetadataDirective != types.MetadataDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
-		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size()}, from.Digest
+		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights}, from.Digest
 		t.Xattrs, err = r.copiedXattrs(from, &in)
 		if err == nil && (in.ChecksumAlgorithm != "" || t.Size == 0 && digest.ETag == "") {
 			digest, err = r.digestOf(from.Object, 0, t.Size, in.ChecksumAlgorithm)
@@ -127,6 +131,9 @@ func (*calls) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInput) (o
 			return err
 		}
 		digest, err := r.digestOf(from.Object, off, n, u.algorithm)
+		if err == nil {
+			err = u.noteRights(r.ctx, from.Rights)
+		}
 		if err != nil {
 			return err
 		}

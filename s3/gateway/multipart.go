@@ -33,6 +33,7 @@ type multipart struct {
 	*bucket
 	object.Upload
 	record *objects.Object
+	notes  []string // the keys of noteRights, once chosen has run
 	terms
 }
 
