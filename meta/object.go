@@ -191,6 +191,15 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 	return k, err
 }
 
+// UploadsIn opens the uploads of a bucket's folder for root. The result is nil if the view has no such folder.
+func (v View) UploadsIn(folder dfs.Ino) (*Keys, error) {
+	top, err := v.InodeRow(folder)
+	if top == nil || !top.IsDir() {
+		return nil, err
+	}
+	return &Keys{keyReader: keyReader{v: v, cred: &dfs.Cred{}, uploads: true, inode: v.InodeRow}, top: top}, nil
+}
+
 // enterSnapshot finds the snapshot with a name, or else the only one that differs just in case and signs. Buckets cannot have all names.
 func (k *Keys) enterSnapshot(scope *Scope) error {
 	name := scope.Snapshot

@@ -40,7 +40,7 @@ type search struct {
 	v       meta.View
 	below   bool
 	trails  *trails
-	uploads *meta.UploadSearch
+	uploads *uploadSearch
 
 	until   map[visit]trail.Moment
 	todo    []visit
@@ -58,7 +58,7 @@ type search struct {
 // folders it needs those whose paths lie on the way to the target or below it. buckets has the folders of all buckets.
 func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []dfs.Ino, below bool, stop func() error) (c Copies, err error) {
 	s := &search{
-		v: v, below: below, uploads: meta.NewUploadSearch(below),
+		v: v, below: below, uploads: newUploadSearch(below),
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
 		seen: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
 	}
@@ -113,19 +113,19 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 
 // parts lists the parts of the noted uploads. A mount may have moved an object here from any bucket.
 func (s *search) parts(buckets []dfs.Ino) ([]dfs.Ino, error) {
-	if s.uploads.IsEmpty() {
+	if s.uploads.isEmpty() {
 		return nil, nil
 	}
 	for _, folder := range buckets {
 		versions, err := s.versions(folder, math.MaxUint64)
 		for _, number := range slices.Concat(versions...) {
-			err = cmp.Or(err, meta.FailureOf(s.uploads.NoteBucket(s.v.At(number), folder, "")))
+			err = cmp.Or(err, meta.FailureOf(s.uploads.noteBucket(s.v.At(number), folder, "")))
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return s.uploads.Parts()
+	return s.uploads.parts()
 }
 
 // removal returns a running removal of a name that the search has looked for; nil if there is none.
@@ -212,7 +212,7 @@ func (s *search) read(at visit) error {
 		}
 		for _, number := range slices.Concat(versions...) { // uploads come and go without a change of the bucket's folder
 			if name != "" {
-				err = cmp.Or(err, s.uploads.NoteBucket(s.v.At(number), at.folder, path.Join(name, rest)))
+				err = cmp.Or(err, s.uploads.noteBucket(s.v.At(number), at.folder, path.Join(name, rest)))
 				_, err = duty.Verdict(err)
 			}
 		}
@@ -293,10 +293,10 @@ func (s *search) count(c *Copies, ino dfs.Ino) error {
 		for _, number := range having {
 			c.Snapshots[number] = true
 		}
-		err = cmp.Or(err, s.uploads.NoteObject(s.v.At(having[0]), ino))
+		err = cmp.Or(err, s.uploads.noteObject(s.v.At(having[0]), ino))
 	}
 	_, absent := s.v.Trashed(ino)
-	if err = cmp.Or(err, s.uploads.NoteObject(s.v, ino)); absent == nil {
+	if err = cmp.Or(err, s.uploads.noteObject(s.v, ino)); absent == nil {
 		c.Trashed++
 	}
 	if absent == nil || len(versions) > 0 {

@@ -53,7 +53,7 @@ var table = []row{
 	{"meta/leftout meta/trail", "."},
 	{"meta/row", ". object internal/format internal/plain"},
 	{"meta/query", ". object meta meta/leftout meta/retention meta/row meta/trail internal/access placement"},
-	{"meta/purge", ". object meta meta/duty meta/query meta/trail"},
+	{"meta/purge", ". object meta meta/duty meta/query meta/row meta/trail"},
 	{"meta/retention", ""},
 	{"meta", ". internal/era meta/row meta/trail meta/leftout meta/retention object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
