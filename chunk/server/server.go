@@ -113,6 +113,7 @@ type Server struct {
 	backups    backups
 	marks      *mark.Keeper
 	joined     atomic.Bool
+	stopping   atomic.Bool               // see chunkpb.PingRequest
 	away       atomic.Pointer[time.Time] // end of a drill in which the server refuses all requests, see Leave; nil: none
 	gossipKey  atomic.Pointer[gossipKey] // nil: the masters have sent none
 	seeds      []string                  // gossip addresses from the first join; only member uses them

@@ -13,6 +13,10 @@ func (s *Server) testify(ctx context.Context, req *chunkpb.PingRequest, out *chu
 	if req.Mark != nil && s.fromMaster(ctx) == nil {
 		s.marks.Take(req, highest)
 	}
+	if req.Stopping && s.fromMaster(ctx) == nil {
+		s.stopping.Store(true)
+	}
+	out.Stopping = s.stopping.Load()
 	out.TimeSeconds = s.cfg.Now().Unix()
 	return out
 }

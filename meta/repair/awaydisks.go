@@ -28,6 +28,7 @@ func (kp *Keeper) AwayDisks(m *dfs.ClusterMap) (servers []dfs.NodeID) {
 }
 
 // Doubts says why a server that the map has as up cannot be relied on. It asks them all, because map and gossip lag by seconds.
+// It also learns which of them an earlier leader has allowed to stop.
 func (kp *Keeper) Doubts(ctx context.Context) map[dfs.NodeID]string {
 	m, doubts := kp.group.Map(), map[dfs.NodeID]string{}
 	var mu sync.Mutex
@@ -38,6 +39,9 @@ func (kp *Keeper) Doubts(ctx context.Context) map[dfs.NodeID]string {
 		}
 		asking.Go(func() {
 			r, err := kp.condition(ctx, &x)
+			if r.GetStopping() {
+				kp.stopping.Store(x.ID, true)
+			}
 			silent := err != nil && !kp.probe(ctx, &x)
 			mu.Lock()
 			defer mu.Unlock()

@@ -9,6 +9,6 @@
 // Lock order:
 //
 //	Keeper.mapMu > chunkIndex.updating > chunkIndex.mu
-//	Keeper.mapMu > moves.mu, repairs.mu, serverChanges.mu
+//	Keeper.mapMu > moves.mu, repairs.mu, replacements.mu, serverChanges.mu
 //	meta/replica.Node.use, meta/store.Store.mu > moves.mu, reclaims.mu
 package repair

@@ -97,6 +97,11 @@ func (kp *Keeper) Ping(ctx context.Context, server *dfs.Server) error {
 
 // condition asks a server itself how its disks are. Any member can say anything about another one by gossip.
 func (kp *Keeper) condition(ctx context.Context, server *dfs.Server) (*chunkpb.PingReply, error) {
+	return kp.ping(ctx, server, &chunkpb.PingRequest{})
+}
+
+func (kp *Keeper) ping(ctx context.Context, server *dfs.Server, req *chunkpb.PingRequest) (*chunkpb.PingReply, error) {
+	req.Cluster = uint64(kp.group.Cluster())
 	if kp.group.Map().Revoked(uint64(server.ID)) {
 		return nil, fmt.Errorf("the certificate of chunk server %s is revoked", server.Name)
 	}
@@ -106,7 +111,7 @@ func (kp *Keeper) condition(ctx context.Context, server *dfs.Server) (*chunkpb.P
 	if err != nil {
 		return nil, err
 	}
-	r, err := chunkpb.NewChunkClient(conn).Ping(ctx, &chunkpb.PingRequest{Cluster: uint64(kp.group.Cluster())}, grpc.WaitForReady(false))
+	r, err := chunkpb.NewChunkClient(conn).Ping(ctx, req, grpc.WaitForReady(false))
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ const (
 
 // move is one position of a placement group that goes from one server to another:
 //
-//  1. The new server copies the fragments of all sealed chunks.
+//  1. The new server copies the fragments of all sealed chunks. For a drain, it also reads them back.
 //  2. The move waits for unsealed chunks that have too few other fragments.
 //  3. A change of the map gives the new server the position in the group's home.
 //  4. The copies are reported as present, and the old server deletes its fragments.
@@ -42,7 +42,9 @@ type move struct {
 	from, to dfs.NodeID
 	todo     []dfs.ChunkID        // chunks to copy, as of the last look
 	done     map[dfs.ChunkID]bool // copied, and not yet reported as present
-	chunks   int                  // of the group, as of the last look
+	read     map[dfs.ChunkID]bool // those of done that were read back
+	reading  bool
+	chunks   int // of the group, as of the last look
 }
 
 // moves has the placement groups that move now.
@@ -100,15 +102,11 @@ func (v *moves) begin(wanted []*move, full map[dfs.NodeID]bool) (added []*move, 
 	return added, len(v.groups)
 }
 
-// positions returns the position that moves, by group.
-func (v *moves) positions() map[dfs.PG]int {
+// all returns the moves under way.
+func (v *moves) all() []*move {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	out := make(map[dfs.PG]int, len(v.groups))
-	for pg, mv := range v.groups {
-		out[pg] = mv.position
-	}
-	return out
+	return slices.Collect(maps.Values(v.groups))
 }
 
 // groupLook is what a look at the chunks of a moving group finds.
@@ -383,7 +381,7 @@ func moveOf(m *dfs.ClusterMap, pg dfs.PG, target []dfs.NodeID) *move {
 	if to < 0 || from < 0 || slices.Contains(target, 0) {
 		return nil
 	}
-	return &move{pg: pg, buckets: m.Buckets, home: slices.Clone(home), position: from, from: home[from], to: target[to], done: map[dfs.ChunkID]bool{}}
+	return &move{pg: pg, buckets: m.Buckets, home: slices.Clone(home), position: from, from: home[from], to: target[to], done: map[dfs.ChunkID]bool{}, read: map[dfs.ChunkID]bool{}}
 }
 
 // advanceMoves looks for what is left to copy, and changes the homes of the groups whose new server has everything.
@@ -391,7 +389,10 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	if err := kp.chunks.update(kp.ctx); err != nil { // may take long, so first without the lock
 		return err
 	}
-	confirmed := kp.confirmCopies(kp.copiedMoves())
+	confirmed := kp.confirmCopies(m, kp.copiedMoves(kp.moves.all()))
+	if len(confirmed) == 0 {
+		return nil
+	}
 	// Under mapMu no chunk is dropped. So between this look and the change of the homes, the number of a group's chunks
 	// tells whether the group has got another one, which the new server lacks.
 	kp.mapMu.Lock()
@@ -400,7 +401,7 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return err
 	}
-	copied := slices.DeleteFunc(kp.copiedMoves(), func(mv *move) bool { return !slices.Contains(confirmed, mv) })
+	copied := kp.copiedMoves(confirmed)
 	if len(copied) == 0 {
 		return nil
 	}
@@ -408,10 +409,10 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 }
 
 // copiedMoves notes what is left to copy, and returns the moves that can end.
-func (kp *Keeper) copiedMoves() []*move {
+func (kp *Keeper) copiedMoves(among []*move) []*move {
 	found := map[dfs.PG]*groupLook{}
-	for pg, position := range kp.moves.positions() {
-		found[pg] = kp.lookAtGroup(pg, position)
+	for _, mv := range among {
+		found[mv.pg] = kp.lookAtGroup(mv.pg, mv.position)
 	}
 	return kp.moves.looked(found)
 }
@@ -453,6 +454,9 @@ func (kp *Keeper) endMoves(epoch dfs.Epoch, copied []*move) error {
 		return fmt.Errorf("change the homes of placement groups: %w", reply.Errno)
 	}
 	kp.logger.Info("placement groups have moved", "epoch", reply.Epoch, "groups", len(copied))
+	for _, mv := range copied {
+		kp.replacements.vouch(mv.from, mv.read) // no read runs any more
+	}
 	// Until these reports the chunks seem to lack a fragment. So they go side by side, and share the syncs of the log.
 	var reports errgroup.Group
 	reports.SetLimit(reportsAtOnce)

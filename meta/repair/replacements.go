@@ -61,6 +61,15 @@ func (r *replacements) take(f surplusFragment) bool {
 	return false
 }
 
+// vouch notes that the replacements of a server's fragments were read before these became surplus.
+func (r *replacements) vouch(server dfs.NodeID, chunks map[dfs.ChunkID]bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id := range chunks {
+		r.verified[surplusFragment{server, id}] = time.Now()
+	}
+}
+
 // verifyReplacements does what take asks for, in one batch at a time for each server.
 func (kp *Keeper) verifyReplacements() {
 	for r := kp.replacements; kp.ctx.Err() == nil; r.kick.Wait(kp.ctx, verifiedFor) {

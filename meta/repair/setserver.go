@@ -13,6 +13,7 @@ import (
 	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
+	"dfs/proto/chunkpb"
 )
 
 // maintenanceMax is how long a maintenance may take.
@@ -63,7 +64,18 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 		}
 		return servers, err
 	})
+	if err == nil && req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 {
+		kp.tellStopping(ctx, req.Name)
+	}
 	return &adminpb.SetServerReply{}, kp.group.Failure(err)
+}
+
+// tellStopping leaves word of a maintenance with the server's process: there it outlasts this leader, and ends with the restart.
+func (kp *Keeper) tellStopping(ctx context.Context, name string) {
+	if x, err := named(kp.group.Map().Servers, name); err == nil && x.State != dfs.ServerDown {
+		_, err = kp.ping(ctx, x, &chunkpb.PingRequest{Stopping: true})
+		kp.term.Log("a chunk server has not heard of its maintenance", err)
+	}
 }
 
 // changeServer carries out the change of server x, which is one of servers. m is the present map, and st says what is

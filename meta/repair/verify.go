@@ -64,25 +64,69 @@ func (kp *Keeper) fragmentsAt(position int, chunks ...dfs.ChunkID) (list []*chun
 
 // confirmCopies asks the new servers of moves for their copies, and returns the moves with an answer. A server may have lost a disk,
 // and no audit covers a group before it has moved. Missing copies are made again.
-func (kp *Keeper) confirmCopies(copied []*move) (confirmed []*move) {
+func (kp *Keeper) confirmCopies(m *dfs.ClusterMap, copied []*move) (confirmed []*move) {
 	var asking sync.WaitGroup
 	v := &kp.moves
 	for _, mv := range copied {
 		asking.Go(func() {
+			if from := m.Server(mv.from); from != nil && from.State == dfs.ServerDrain && !kp.readBack(mv) {
+				return
+			}
 			v.mu.Lock()
 			done := slices.Collect(maps.Keys(mv.done))
 			v.mu.Unlock()
-			lost := map[dfs.ChunkID]bool{}
-			err := kp.verifyOn(mv.to, &chunkpb.VerifyRequest{Quick: true, Fragments: kp.fragmentsAt(mv.position, done...)},
-				func(id dfs.ChunkID, whole bool) { lost[id] = !whole })
-			kp.term.Log("a chunk server has not confirmed its copies", err)
+			answered := kp.checkCopies(mv, done, true)
 			v.mu.Lock()
 			defer v.mu.Unlock()
-			if maps.DeleteFunc(mv.done, func(id dfs.ChunkID, _ bool) bool { return lost[id] }); err == nil {
+			if answered && !mv.reading {
 				confirmed = append(confirmed, mv)
 			}
 		})
 	}
 	asking.Wait()
 	return confirmed
+}
+
+// readBack reports whether the new server has read all copies of a move from its disks, and else has it go on with that.
+// Other moves leave this to spareSurplus, but an admin takes a drained server away as soon as its last group has moved.
+func (kp *Keeper) readBack(mv *move) bool {
+	v := &kp.moves
+	v.mu.Lock()
+	unread := slices.DeleteFunc(slices.Collect(maps.Keys(mv.done)), func(id dfs.ChunkID) bool { return mv.read[id] })
+	if len(unread) == 0 || mv.reading {
+		v.mu.Unlock()
+		return len(unread) == 0
+	}
+	mv.reading = true
+	v.mu.Unlock()
+	result := make(chan bool, 1)
+	kp.term.Go(func() {
+		answered := kp.checkCopies(mv, unread, false)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		mv.reading = false
+		result <- answered
+	})
+	select {
+	case answered := <-result:
+		return answered
+	case <-time.After(rebalanceEvery): // a large group must not hold up the others
+		return false
+	}
+}
+
+// checkCopies has bad copies of a move made again, and reports whether the new server has answered for all.
+func (kp *Keeper) checkCopies(mv *move, chunks []dfs.ChunkID, quick bool) bool {
+	err := kp.verifyOn(mv.to, &chunkpb.VerifyRequest{Quick: quick, Fragments: kp.fragmentsAt(mv.position, chunks...)}, func(id dfs.ChunkID, whole bool) {
+		kp.moves.mu.Lock()
+		defer kp.moves.mu.Unlock()
+		if !whole {
+			delete(mv.done, id)
+			delete(mv.read, id)
+		} else if !quick {
+			mv.read[id] = true
+		}
+	})
+	kp.term.Log("a chunk server has not confirmed its copies", err)
+	return err == nil
 }

@@ -1250,6 +1250,7 @@ type PingRequest struct {
 	Cluster          uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Mark             *Mark                  `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`                                                  // from the leader: the server keeps it
 	DeletionsStopped bool                   `protobuf:"varint,3,opt,name=deletions_stopped,json=deletionsStopped,proto3" json:"deletions_stopped,omitempty"` // with a mark
+	Stopping         bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                                         // from the leader: this process may be stopped for maintenance
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1305,6 +1306,13 @@ func (x *PingRequest) GetDeletionsStopped() bool {
 	return false
 }
 
+func (x *PingRequest) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 type PingReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        uint64                 `protobuf:"fixed64,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -1316,6 +1324,7 @@ type PingReply struct {
 	TimeSeconds   int64                  `protobuf:"varint,7,opt,name=time_seconds,json=timeSeconds,proto3" json:"time_seconds,omitempty"` // of the server's clock, since 1970; 0: an older version
 	Mark          *Mark                  `protobuf:"bytes,8,opt,name=mark,proto3" json:"mark,omitempty"`                                   // as it was before this request
 	NewestChunk   uint64                 `protobuf:"varint,9,opt,name=newest_chunk,json=newestChunk,proto3" json:"newest_chunk,omitempty"` // the highest sequence number of a chunk here, if it has risen since that mark
+	Stopping      bool                   `protobuf:"varint,10,opt,name=stopping,proto3" json:"stopping,omitempty"`                         // a request to this process has said so
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,6 +1420,13 @@ func (x *PingReply) GetNewestChunk() uint64 {
 		return x.NewestChunk
 	}
 	return 0
+}
+
+func (x *PingReply) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
 }
 
 type DisksRequest struct {
@@ -2646,11 +2662,12 @@ const file_chunk_proto_rawDesc = "" +
 	"\vrestored_at\x18\x02 \x01(\x03R\n" +
 	"restoredAt\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12!\n" +
-	"\ftime_seconds\x18\x04 \x01(\x03R\vtimeSeconds\"|\n" +
+	"\ftime_seconds\x18\x04 \x01(\x03R\vtimeSeconds\"\x98\x01\n" +
 	"\vPingRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12&\n" +
 	"\x04mark\x18\x02 \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12+\n" +
-	"\x11deletions_stopped\x18\x03 \x01(\bR\x10deletionsStopped\"\xac\x02\n" +
+	"\x11deletions_stopped\x18\x03 \x01(\bR\x10deletionsStopped\x12\x1a\n" +
+	"\bstopping\x18\x04 \x01(\bR\bstopping\"\xc8\x02\n" +
 	"\tPingReply\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
@@ -2662,7 +2679,9 @@ const file_chunk_proto_rawDesc = "" +
 	"\atrouble\x18\x06 \x01(\rH\x00R\atrouble\x88\x01\x01\x12!\n" +
 	"\ftime_seconds\x18\a \x01(\x03R\vtimeSeconds\x12&\n" +
 	"\x04mark\x18\b \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12!\n" +
-	"\fnewest_chunk\x18\t \x01(\x04R\vnewestChunkB\n" +
+	"\fnewest_chunk\x18\t \x01(\x04R\vnewestChunk\x12\x1a\n" +
+	"\bstopping\x18\n" +
+	" \x01(\bR\bstoppingB\n" +
 	"\n" +
 	"\b_trouble\"(\n" +
 	"\fDisksRequest\x12\x18\n" +

@@ -36,16 +36,20 @@ func (c *Cluster) withChunks() []*chunk {
 	return slices.DeleteFunc(slices.Clone(c.chunks), func(s *chunk) bool { return c.held(s.name) == 0 })
 }
 
-// drainUntilCopied returns the server that has just copied the only chunk. Its group has not moved yet.
-func (c *Cluster) drainUntilCopied(from *chunk) *chunk {
+// untilCopied changes a server, and returns the server that has just copied the only chunk. Its group has not moved yet.
+func (c *Cluster) untilCopied(from *chunk, change *adminpb.SetServerRequest) *chunk {
 	for _, s := range c.chunks { // so that no copy ends together with a round of the leader
 		c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "*.part", Delay: 333 * time.Millisecond})
 	}
-	c.ok(c.setServer(from.name, adminpb.SetServerRequest_DRAIN))
+	c.ok(c.change(change))
 	for len(c.withChunks()) < 2 {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return slices.DeleteFunc(c.withChunks(), func(s *chunk) bool { return s == from })[0]
+}
+
+func (c *Cluster) drainUntilCopied(from *chunk) *chunk {
+	return c.untilCopied(from, &adminpb.SetServerRequest{Name: from.name, Change: adminpb.SetServerRequest_DRAIN})
 }
 
 func TestMoveOutlivesTheLossOfItsCopy(t *testing.T) {
@@ -68,9 +72,22 @@ func TestSurplusCopyOutlivesItsRottenReplacement(t *testing.T) {
 	guarded(t, Options{Masters: 1, ChunkServers: 4}, func(t *testing.T, c *Cluster) {
 		data := content(1, 20_000)
 		from := c.oneChunk(t, "copies=1", data)[0]
-		c.rot(c.drainUntilCopied(from).fs, "/", data[:100])
+		other := c.chunks[(slices.Index(c.chunks, from)+1)%len(c.chunks)]
+		to := c.untilCopied(from, &adminpb.SetServerRequest{Name: other.name, Change: adminpb.SetServerRequest_WEIGHT, Weight: 1 << 24})
+		c.rot(to.fs, "/", data[:100])
 		c.awaitServer(from.name, "to be empty", func(*adminpb.Server) bool { return c.held(from.name) == 0 })
 		c.ok(c.verify())
+	})
+}
+
+func TestDrainEndsOnlyWithCopiesThatWereReadBack(t *testing.T) {
+	guarded(t, Options{Masters: 1, ChunkServers: 4}, func(t *testing.T, c *Cluster) {
+		data := content(1, 20_000)
+		from := c.oneChunk(t, "copies=1", data)[0]
+		c.rot(c.drainUntilCopied(from).fs, "/", data[:100])
+		c.Eventually("the removal", func() error { return c.setServer(from.name, adminpb.SetServerRequest_REMOVE) })
+		c.Kill(from.name)
+		c.briefly(t, func(u user) { u.reads("/f", data) })
 	})
 }
 
@@ -102,8 +119,13 @@ func TestMaintenanceCountsServersThatTheMapStillHas(t *testing.T) {
 		if maintain("chunk-2") == nil {
 			t.Error("two of three servers may stop")
 		}
+		c.replaceLeader()
+		c.whole()
+		user{t: t}.mentions(fmt.Sprint(maintain("chunk-2")), "until chunk-1 is back")
 		c.Kill("chunk-1")
 		c.Restart("chunk-1")
+		time.Sleep(5 * time.Second)
+		c.replaceLeader()
 		c.Eventually("the next maintenance", func() error { return maintain("chunk-2") })
 		if c.Kill("chunk-3"); maintain("chunk-2") == nil {
 			t.Error("a server may stop just after another has died")
