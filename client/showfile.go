@@ -49,7 +49,7 @@ func (k kernelFiles) UseOf(ino dfs.Ino) (use openfile.Use) {
 	if use.Read = in.readers > 0; in.writers == 0 {
 		return use
 	}
-	use.Strayed = in.strayed.Load()
+	use.Written, use.Strayed = true, in.strayed.Load()
 	use.Appended = in.appenders > 0 || use.Strayed // fcntl(2) can give any writer O_APPEND
 	l.Mu.Lock()
 	defer l.Mu.Unlock()

@@ -129,6 +129,9 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 		return 0, false, err
 	}
 	readsWait := in.fs.kernel.BeginWrite(ctx, &in.pages, u, held)
+	if !w.Direct && !w.Append {
+		f.dropFalseHole(ctx, off)
+	}
 	var spent *quota.Grant
 	if err = in.mayChange(access.Change(w.Append)); err == nil && held.Stripes == nil {
 		err = in.applyStores(ctx)

@@ -55,3 +55,16 @@ func (f *File) moveAhead(ctx context.Context, held *lease.Entry, p []byte, later
 	_, _, err := f.write(ctx, held, p, later.From, false)
 	return err
 }
+
+// kernelWrite is the context of a write by package fuse.
+type kernelWrite interface{ LeastSize(ino dfs.Ino) int64 }
+
+// dropFalseHole comes before a write at off. The kernel has cleared its pages from its end of the file up to there, though
+// another client may have written those bytes.
+func (f *File) dropFalseHole(ctx context.Context, off int64) {
+	if w, is := ctx.(kernelWrite); is {
+		if from := w.LeastSize(f.in.ino); from < off && from < f.KnownSize() {
+			f.in.fs.kernel.DropRead(&f.in.pages, data.Span{From: from, To: off})
+		}
+	}
+}

@@ -67,7 +67,9 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	// A new size costs the kernel this reply, so new permissions go first.
 	if attr.IsFile() && !attr.Ino.IsHidden() && (byHandle || fs.trust(attr.Ino) != view.Changed) {
 		err = fs.client.OpenFiles().Show(r, &attr, r.growFile)
-		r.awaitAppend(attr.Ino)
+	}
+	if attr.IsFile() {
+		r.awaitWriteCall(attr.Ino)
 	}
 	if attr.IsFile() && !byHandle {
 		fs.views.AwaitWrite(attr.Ino, r.pid, attr.Size, func() bool { return r.awaitWrite(attr.Ino) })
@@ -84,13 +86,17 @@ func (r *request) awaitWrite(ino dfs.Ino) bool {
 	if !r.fs.readBesideWriter(ino) {
 		return false
 	}
-	if call, _ := procfs.Call(r.pid); call != unix.SYS_FSTAT && call != unix.SYS_NEWFSTATAT && call != unix.SYS_STATX {
+	if call, _ := procfs.Call(r.pid); !isStat(call) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(r, callPatience)
 	defer cancel()
 	r.fs.passLock(ctx, r.fs.node(ino))
 	return ctx.Err() == nil
+}
+
+func isStat(call int) bool {
+	return call == unix.SYS_FSTAT || call == unix.SYS_NEWFSTATAT || call == unix.SYS_STATX
 }
 
 func (fs *fileSystem) readBesideWriter(ino dfs.Ino) bool {

@@ -38,7 +38,7 @@ type kernelCache struct {
 	names atomic.Bool   // the kernel can expire a name; else it caches none
 	drops chan struct{} // has one value for each invalidation of pages under way
 
-	tailers   takers.Set // see sharedlog.go
+	resizers  takers.Set // see resize.go
 	inherited sync.Map   // by inode: a channel that is closed when the pages from before a takeover are gone
 
 	server *gofuse.Server
@@ -105,7 +105,7 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 	case <-ctx.Done():
 		return
 	}
-	fs.takers.Wait(ctx, ino) // see TakesEnd
+	fs.takers.WaitUnless(ctx, ino, func(thread uint32, sent bool) bool { return sent && awaitsPage(thread) }) // see TakesEnd
 	msg := device.Notification(notifyInvalInode)
 	msg = binary.NativeEndian.AppendUint64(msg, fs.node(ino))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(off))

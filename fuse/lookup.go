@@ -53,6 +53,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	if fs.fillEntry(out, e, &attr) {
 		again = header
 	}
+	if again != nil && attr.IsFile() {
+		r.awaitWriteCall(attr.Ino)
+	}
 	fs.client.Activity().Named(attr.Ino, folder, name)
 	fs.keepName(out, header.NodeId, name, attr.Ino, lease, again)
 	return gofuse.OK

@@ -45,11 +45,11 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	device.UnmaskRoot(h)
 	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
 		fs.takers.Remove(h.Pid)
-		fs.kernel.tailers.Remove(h.Pid)
+		fs.kernel.resizers.Remove(h.Pid)
 	}
 	if op == opSetAttr || op == opFallocate { // these too ask for the capability first
-		call, _ := fs.views.LatestAppend(fs.ino(h.NodeId))
-		fs.views.EndAppend(fs.ino(h.NodeId), call)
+		call, _ := fs.views.LatestWriteCall(fs.ino(h.NodeId))
+		fs.views.EndWriteCall(fs.ino(h.NodeId), call)
 	}
 	if op != opLookup {
 		fs.moved.endRun(h.Pid)

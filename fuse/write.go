@@ -96,6 +96,10 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 		w.Begins, w.Overtaken = !continues, overtaken
 		var n int
 		fs.views.Write(h.Ino(), p.Thread, func() uint64 {
+			if !w.Direct && fs.mayBeCleared(h.Ino(), input.Offset, data) {
+				err = dfs.Errno(unix.EINTR) // most programs write again
+				return 0
+			}
 			if n, err = h.WriteWith(r, data, p.Off, w); n == 0 {
 				return 0
 			}

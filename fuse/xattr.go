@@ -73,7 +73,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		return 0, r.status(err)
 	}
 	if name == dfs.XattrCapability && len(dest) == 0 {
-		r.beginAppend(ino)
+		r.beginWriteCall(ino)
 	}
 	if !isACL(name) {
 		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)

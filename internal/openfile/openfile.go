@@ -11,6 +11,7 @@ import (
 // Use says how programs on this machine have a file open.
 type Use struct {
 	Read     bool
+	Written  bool
 	Appended bool // with O_APPEND
 	Strayed  bool // and the kernel has put an append at an old end, because another client has written too
 	Mirrored bool // to write, and the kernel's pages have all that was written

@@ -134,18 +134,18 @@ const (
 // Wait returns when no thread has yet to take over a reply about a name in the folder, or when ctx
 // ends.
 func (t *Set) Wait(ctx context.Context, folder dfs.Ino) {
-	t.WaitUnless(ctx, folder, func(uint32) bool { return false })
+	t.WaitUnless(ctx, folder, func(uint32, bool) bool { return false })
 }
 
 // WaitUnless is Wait with a further sign that a thread has moved on.
-func (t *Set) WaitUnless(ctx context.Context, folder dfs.Ino, gone func(thread uint32) bool) {
+func (t *Set) WaitUnless(ctx context.Context, folder dfs.Ino, gone func(thread uint32, sent bool) bool) {
 	if t.count.Load() == 0 {
 		return
 	}
 	for thread, reply := range t.of(folder) {
 		before, _ := procfs.StateOf(thread) // if the thread has ended, movedOn finds that out
 		for pause := range wait.Backoff(takingPoll, takingPollMax) {
-			if is, sent := t.isTaking(thread, reply); !is || gone(thread) || movedOn(thread, time.Since(reply.at), sent, before) || !wait.For(ctx, pause) {
+			if is, sent := t.isTaking(thread, reply); !is || gone(thread, sent) || movedOn(thread, time.Since(reply.at), sent, before) || !wait.For(ctx, pause) {
 				break
 			}
 		}

@@ -144,6 +144,29 @@ func TestBusyMountHidesNoChange(t *testing.T) {
 			t.Errorf("the reader has got %d records that the log does not have there", wrong)
 		}
 	})
+	t.Run("write after another mount's new size", func(t *testing.T) {
+		far, reader := openOn(t, a, b, "resized", "")
+		near, err := os.OpenFile(reader.Name(), os.O_WRONLY, 0)
+		must(t, err)
+		defer near.Close()
+		spin(t, 2, func(int) error {
+			time.Sleep(200 * time.Microsecond)
+			_, _ = reader.ReadAt(make([]byte, 4096), 0) // it overlaps the truncations
+			return nil
+		})
+		text, got := bytes.Repeat([]byte("x"), 3000), make([]byte, 100)
+		write := func(f *os.File, n int, off int64) error { _, err := f.WriteAt(text[:n], off); return err }
+		for range 40 {
+			must(t, errors.Join(write(far, 3000, 0), far.Truncate(50), write(near, 50, 50)))
+			if _, err := far.ReadAt(got, 0); !bytes.Equal(got, text[:100]) {
+				t.Fatalf("stored is %q: %v", got, err)
+			}
+			must(t, errors.Join(far.Truncate(30), write(far, 3000, 0), write(near, 50, 9000)))
+			if _, err := reader.ReadAt(got, 0); !bytes.Equal(got, text[:100]) {
+				t.Fatalf("the writer's mount shows %q: %v", got, err)
+			}
+		}
+	})
 	t.Run("own writer", func(t *testing.T) {
 		writer, reader := openOn(t, a, a, "own", "x")
 		spin(t, 1, func(int) error {

@@ -72,7 +72,12 @@ func (k *Cache) DropStray(g *PageGuard, copied data.Span) {
 	if whole := data.WholePages(copied); whole.From < whole.To {
 		k.DropPages(g, whole, CoverMax)
 	}
-	read := copied.Pages()
+	k.DropRead(g, copied)
+}
+
+// DropRead drops those pages of a span that reads have filled.
+func (k *Cache) DropRead(g *PageGuard, span data.Span) {
+	read := span.Pages()
 	k.leases.Mu.Lock()
 	read.To = min(read.To, g.readTo)
 	k.leases.Mu.Unlock()

@@ -10,9 +10,10 @@ import (
 
 // sizes bounds the size that the kernel has for a file.
 type sizes struct {
-	told uint64 // in the last reply, or by a later write
-	most uint64 // it has no larger one
-	done uint64 // the local writes up to here have returned
+	told  uint64 // in the last reply, or by a later write
+	most  uint64 // it has no larger one
+	done  uint64 // the local writes up to here have returned
+	least uint64 // it has had no smaller one since the last write
 }
 
 // tellSize notes the size in a reply.
@@ -20,15 +21,14 @@ func (v *view) tellSize(size uint64, certain bool) {
 	if size > v.most && v.busy == 0 || certain {
 		v.wrote = 0
 	}
-	v.appends.end = min(v.appends.end, size)
 	if certain {
-		v.sizes, v.short = sizes{size, size, size}, false
+		v.sizes, v.short = sizes{size, size, size, size}, false
 		return
 	}
 	if size < v.told {
 		v.proof = proof{}
 	}
-	v.sizes, v.short = sizes{size, max(size, v.most), min(size, v.done)}, v.short || size > v.told
+	v.sizes, v.short = sizes{size, max(size, v.most), min(size, v.done), v.least}, v.short || size > v.told
 }
 
 // Emptied notes an open that truncates a file.
@@ -103,7 +103,7 @@ func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks
 		switch {
 		case v.most <= read.End:
 		case v.busy == 0 && since > 0 && (since > queued || *refused || after > v.quiet):
-			v.most, v.told, shrinks = read.End, min(v.told, read.End), true
+			v.most, v.told, v.least, shrinks = read.End, min(v.told, read.End), min(v.least, read.End), true
 			v.quiet, v.proof = clock(time.Now()), proof{} // the new size disturbs the other requests of a read-ahead
 		default:
 			takes, *refused = false, true

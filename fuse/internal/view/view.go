@@ -38,7 +38,8 @@ const (
 // view is small, because the kernel may know millions of inodes.
 type view struct {
 	sizes
-	appends appends
+	call    WriteCall
+	cut     Cut
 	proof   proof
 	quiet   time.Duration // by clock: the end of the last disturbance
 	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
@@ -47,6 +48,7 @@ type view struct {
 	writer  uint32        // the thread of the last write
 	busy    uint16        // disturbances under way
 	trust   Trust
+	resized bool    // a reply since the last write may have had another size than the kernel
 	raising bool    // see Grow
 	short   bool    // the kernel may have a smaller size
 	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
@@ -134,6 +136,12 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 		v.trust, v.proof = Sure, proof{}
 	case v.rights != RightsOf(a) && v.rights != Rights{}:
 		v.trust, v.proof = Changed, proof{}
+	}
+	if overtaken := a.Size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
+		v.least, v.resized = min(v.least, a.Size), v.resized || !r.Certain && (a.Size != v.least || a.Size != v.most)
+		if a.Size < v.most && !r.Certain {
+			v.cut = Cut{max(v.cut.From, v.most), a.Size}
+		}
 	}
 	v.tellSize(a.Size, r.Certain)
 	if v.rights = RightsOf(a); v.doubted() && !r.Began.IsZero() {
@@ -226,7 +234,10 @@ func (t *Table) Write(ino dfs.Ino, thread uint32, do func() (end uint64)) {
 		if end >= v.most {
 			v.wrote = v.quiet
 		}
-		v.appends.end, v.appends.latest.Begun = end, false
+		v.cut = Cut{}
+		if v.least, v.resized, v.call.Begun = max(v.least, end), false, false; !v.short && v.trust == Sure {
+			v.least = max(v.least, v.told)
+		}
 		v.written, v.told, v.most = true, max(v.told, end), max(v.most, end)
 	})
 }

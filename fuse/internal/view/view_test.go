@@ -152,3 +152,15 @@ func TestSmallerSizeIsInDoubtUntilAThreadHasTakenIt(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyZerosBehindACutLookCleared(t *testing.T) {
+	for _, write := range []struct {
+		off     uint64
+		data    string
+		cleared bool
+	}{{50, "\x00\x00", true}, {49, "x\x00", true}, {50, "\x00x", false}, {48, "\x00\x00", false}, {99, "\x00\x00", false}} {
+		if got := (Cut{From: 100, To: 50}).Clears(write.off, []byte(write.data)); got != write.cleared {
+			t.Errorf("%q at %d looks cleared: %v", write.data, write.off, got)
+		}
+	}
+}
