@@ -159,7 +159,7 @@ and mv copies.`,
 				return err
 			}
 			if err = g.setQuota(cmd, req, args); err == nil && zero {
-				fmt.Fprintln(cmd.ErrOrStderr(), "note: 0 means none, so that limit is gone. To stop all growth, set a limit of 1")
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: 0 means none, so that limit is gone. To stop all growth, set '1 --files 1'")
 			}
 			return err
 		},
