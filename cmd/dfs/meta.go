@@ -98,7 +98,7 @@ output: keep that output only if the command succeeds.
 FILE has no bytes of files. The cluster goes on to free and move bytes, so an older FILE
 brings back fewer files. With --keep it frees none for that time, unless space is short, and
 it repairs and moves the bytes of the backup as those of files.`,
-		Example: "  dfs meta backup /backup/dfs-$(date +%F)",
+		Example: "  dfs meta backup /backup/dfs-$(date +%F) --keep 24h",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keep < 0 {
@@ -282,8 +282,8 @@ of its masters. Without it all certificates end, and each program needs a token 
 
 The chunk servers keep all that they have for --keep, so that data written after the backup
 stays on their disks.`,
-		Example: `  dfs meta restore /backup/dfs-2026-12-01 --dir /var/lib/dfs/master --name master-1
-  dfs meta restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --dir /var/lib/dfs/master --name master-1`,
+		Example: `  dfs meta restore /backup/dfs-2026-12-01 --dir /var/lib/dfs/master --name master-1 --authority authority.pem
+  dfs meta restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --dir /var/lib/dfs/master --name master-1 --authority authority.pem`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.Dir == "" || o.Name == "" {
