@@ -129,6 +129,7 @@ func (n *Node) Peers(ctx context.Context) (peers []Peer, commit uint64, err erro
 	// Raft's own mark, RecentActive, is cleared at each check of the quorum. All members would then seem dead for a
 	// moment.
 	err = n.do(ctx, func() {
+		n.stepMore() // answers that have waited behind a slow sync: without them a slow leader finds no heir
 		status = n.raft.Status()
 		since := n.cfg.Clock() - int64(electionTicks*n.cfg.Tick)
 		for id, at := range n.heard {

@@ -343,3 +343,22 @@ func TestOnlyTheLeaderItselfHandsOver(t *testing.T) {
 		}
 	})
 }
+
+// A leader hands over only to an active member, and must do so when a sync outlasts an election timeout.
+func TestSlowLeaderTakesNoFollowerForDead(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.logs = map[dfs.NodeID]*disk.Mem{}
+		_, session, inos := bootstrappedOn(g, t, 2)
+		l := g.leader()
+		defer g.logs[l.cfg.ID].Fail(disk.Rule{Op: disk.OpSync, Path: "raft/*", Delay: (electionTicks + 1) * l.cfg.Tick})()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { _, _ = l.Propose(soon(t), create(session, 1, inos.From+1)) }) // only its sync counts
+		time.Sleep(l.cfg.Tick)
+		peers, _, err := l.Peers(soon(t))
+		if err != nil || slices.ContainsFunc(peers, func(p Peer) bool { return !p.Active }) {
+			t.Errorf("%+v, %v", peers, err)
+		}
+	})
+}
