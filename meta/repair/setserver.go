@@ -128,6 +128,9 @@ func named(servers []dfs.Server, name string) (*dfs.Server, error) {
 
 // drain has the data of a server move to the other servers.
 func drain(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server) error {
+	if m.Revoked(uint64(x.ID)) {
+		return status.Errorf(codes.FailedPrecondition, "chunk server %s is revoked: nothing can be moved off it; remove it", x.Name)
+	}
 	if x.State == dfs.ServerDown {
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is down: nothing can be moved off it; bring it back, or remove it", x.Name)
 	}
@@ -242,6 +245,9 @@ func removable(m *dfs.ClusterMap, x *dfs.Server, st *State, force bool) error {
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is in %d placement groups: drain it first", x.Name, groups)
 	case st.Epoch != m.Epoch:
 		return status.Errorf(codes.FailedPrecondition, "the leader is still checking what depends on chunk server %s: try again in a few seconds", x.Name)
+	case pinned > 0 && m.Revoked(uint64(x.ID)):
+		return status.Errorf(codes.FailedPrecondition, "chunk server %s is revoked for good, and may have the only copy of some data, in %d placement groups: "+
+			"bring other servers back if any are down, or lose that data with --force. 'dfs check --lost' lists the files", x.Name, pinned)
 	case pinned > 0:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %[2]s may have the only copy of some data, in %[1]d placement groups: bring it or other servers back, or lose that data with --force. "+
 			"'dfs check --lost' lists the files. "+

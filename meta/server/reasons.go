@@ -179,11 +179,30 @@ func (d *diagnosis) sayQuotas(quotas []*meta.Quota) {
 	}
 }
 
+// downAdvice says what to do about the servers that are down. A revoked one cannot come back.
+func (d *diagnosis) downAdvice() string {
+	var revoked, others bool
+	for _, x := range d.Servers {
+		if d.s.mapNow().Revoked(x.Id) {
+			revoked = true
+		} else if !x.Alive || x.State == dfs.ServerDown.String() {
+			others = true
+		}
+	}
+	switch {
+	case !revoked:
+		return "bring the servers that are down back"
+	case others:
+		return "bring the servers that are down back, except the revoked ones"
+	}
+	return "remove the revoked servers, and add new ones"
+}
+
 // groups looks for placement groups with too few servers.
 func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 	next := "add chunk servers; wait a moment if one has just joined"
 	if slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return x.State == dfs.ServerDown.String() }) {
-		next = "bring the servers that are down back"
+		next = d.downAdvice()
 	}
 	for _, g := range d.Groups {
 		if unused[dfs.Layout(g.Layout)] {
@@ -202,7 +221,7 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
-		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; "+resumeAdvice(d.s.mapNow())+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
+		d.say("CHUNKS_UNREADABLE", critical, d.downAdvice()+"; "+resumeAdvice(d.s.mapNow())+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
 			"%s of the restored metadata cannot be read, although all servers are up", chunkCount(r.Lost))
@@ -214,7 +233,7 @@ func (d *diagnosis) repair(restored bool) {
 		if r.Lost > 0 && !down {
 			next = "put a missing disk back, if there is one: only the chunks that can be read are restored by themselves"
 		} else if down && (r.Waiting > 0 || r.Lost > 0) {
-			next = "bring the servers that are down back"
+			next = d.downAdvice()
 		} else if slices.ContainsFunc(d.Servers, isFull) {
 			next = "make room on the full servers: what they lack waits for that"
 		}
@@ -255,6 +274,9 @@ func (d *diagnosis) servers() {
 	l := d.s.leading.Load()
 	for _, x := range d.Servers {
 		switch {
+		case x.State == dfs.ServerDown.String() && d.s.mapNow().Revoked(x.Id):
+			d.say("SERVER_DOWN", warning, "dfs servers remove "+x.Name+"; if 'dfs check --lost' lists no file, its machine can join again with empty folders and a token",
+				"chunk server %s at %s is revoked for good", x.Name, x.Addr)
 		case x.State == dfs.ServerDrain.String() && x.Groups > 0:
 			d.draining(l, x)
 		case x.State == dfs.ServerDrain.String() && l != nil && (d.Repair.GetLost() > 0 || len(l.keeper.Dependent(l.keeper.AwayDisks(d.s.mapNow()))) > 0):

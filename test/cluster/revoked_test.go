@@ -83,6 +83,15 @@ func TestRevokedChunkServerComesBackEmpty(t *testing.T) {
 			return err
 		})
 
+		st, err := c.Status()
+		c.ok(err)
+		if text := fmt.Sprint(st.Reasons); !strings.Contains(text, "dfs servers remove chunk-3") || strings.Contains(text, "down back") {
+			t.Errorf("the advice for a revoked server: %s", text)
+		}
+		refuses(t, c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errorOf(adminpb.NewAdminClient(conn).SetServer(ctx, &adminpb.SetServerRequest{Name: s.name, Change: adminpb.SetServerRequest_DRAIN}))
+		}), codes.FailedPrecondition, "is revoked")
+
 		s.token = c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Chunk)}, Uses: 1})
 		c.Kill(s.name)
 		c.Restart(s.name)
