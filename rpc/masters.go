@@ -518,10 +518,10 @@ func (m *Masters) ask(addrs []string) error {
 		switch {
 		case a.err != nil && IsWrongCluster(a.err):
 			alien, alienErr = alien+1, a.err
-			m.note(a.known, "is of another cluster")
+			m.note(a.known, foreignTrouble)
 		case a.err != nil && errors.Is(m.pool.dialError(a.addr), auth.ErrForeign):
 			alien, alienErr = alien+1, refuse("the certificate of %s is not of this program's cluster; if that cluster was made anew, or has a new authority, remove the old certificate from /etc/dfs or ~/.config/dfs and use a token of 'dfs auth token'", a.addr)
-			m.note(a.known, "is of another cluster")
+			m.note(a.known, foreignTrouble)
 		case IsRevoked(a.err):
 			revokedErr = a.err
 			m.note(a.known, "refuses a revoked certificate")
@@ -656,6 +656,14 @@ func (m *Masters) pause(ctx context.Context, try int) error {
 	}
 }
 
+const foreignTrouble = "is of another cluster"
+
+// partlyForeign is a timeout that matches auth.ErrForeign, because another certificate may help.
+type partlyForeign struct{ error }
+
+func (e partlyForeign) Unwrap() error        { return e.error }
+func (e partlyForeign) Is(target error) bool { return target == auth.ErrForeign }
+
 // explain adds what was wrong with the masters to the error of a caller whose time is over.
 func (m *Masters) explain(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
@@ -670,6 +678,9 @@ func (m *Masters) explain(ctx context.Context, err error) error {
 	for _, addr := range m.addrs {
 		if t := m.trouble[addr]; t != "" {
 			parts = append(parts, addr+" "+t)
+		}
+		if m.trouble[addr] == foreignTrouble {
+			err = partlyForeign{err}
 		}
 	}
 	if len(parts) == 0 {

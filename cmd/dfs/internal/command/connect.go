@@ -113,15 +113,16 @@ func (g *Env) Connect(addrs []string) *adminclient.Client {
 	return adminclient.New(cfg)
 }
 
-// Dial opens a session for a command. A client would take the certificate of any mount of this machine, which may be read-only
-// or revoked. So an admin's certificate comes first, if the command has found one, and else after a revoked one.
+// Dial opens a session for a command. A client would take the certificate of any mount of this machine, which may be read-only,
+// revoked, or of a retired authority. So an admin's certificate comes first, if the command has found one, and else after a refused one.
 func (g *Env) Dial(ctx context.Context, cfg client.Config) (*client.FS, error) {
 	isAdmin := func(r *auth.Ring) bool { return len(r.All()) > 0 && r.All()[0].Role == auth.Admin }
 	if isAdmin(g.Used) {
 		cfg.Keys = g.Used
 	}
 	fs, err := client.Dial(ctx, cfg)
-	if cfg.Keys != nil || !rpc.IsRevoked(err) {
+	refused := rpc.IsRevoked(err) || rpc.IsWrongCluster(err) || errors.Is(err, auth.ErrForeign)
+	if cfg.Keys != nil || !refused {
 		return fs, err
 	}
 	c := g.Connect(cfg.Masters)
@@ -131,7 +132,7 @@ func (g *Env) Dial(ctx context.Context, cfg client.Config) (*client.FS, error) {
 	if _, failed := c.Pool(bounded); failed != nil || !isAdmin(c.Keys()) {
 		return nil, err
 	}
-	cfg.Keys = c.Keys()
+	cfg.Keys, g.Used = c.Keys(), c.Keys()
 	return client.Dial(ctx, cfg)
 }
 
