@@ -32,6 +32,7 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 		in.strayed.Store(true)
 		if !w.Direct && in.fs.kernel.Present() && in.mapped(false) {
 			in.fs.kernel.DropStray(&in.pages, data.Span{From: off, To: off + int64(n)})
+			in.fs.kernel.DropRead(&in.pages, data.Span{From: end, To: f.appended}) // they have zeros in its place
 		}
 	}
 	return n, kill, err

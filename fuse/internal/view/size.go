@@ -22,7 +22,7 @@ func (v *view) tellSize(size uint64, certain bool) {
 		v.wrote = 0
 	}
 	if certain {
-		v.sizes, v.short = sizes{size, size, size, size}, false
+		v.sizes, v.short, v.guessed = sizes{size, size, size, size}, false, false
 		return
 	}
 	if size < v.told {
@@ -72,7 +72,7 @@ const growing = 730 * time.Millisecond
 // Growing reports whether another thread is extending a file, and the last reply has no news for the kernel but times.
 func (t *Table) Growing(ino dfs.Ino, thread uint32) (is bool) {
 	t.edit(ino, func(v *view) {
-		is = v.wrote != 0 && v.writer != thread && v.trust == Sure && v.told == v.most && clock(time.Now())-v.wrote < growing
+		is = v.wrote != 0 && v.writer != thread && v.trust == Sure && v.told == v.most && !v.guessed && clock(time.Now())-v.wrote < growing
 	})
 	return is
 }
@@ -104,6 +104,7 @@ func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks
 		case v.most <= read.End:
 		case v.busy == 0 && since > 0 && (since > queued || *refused || after > v.quiet):
 			v.most, v.told, v.least, shrinks = read.End, min(v.told, read.End), min(v.least, read.End), true
+			v.guessed = true
 			v.quiet, v.proof = clock(time.Now()), proof{} // the new size disturbs the other requests of a read-ahead
 		default:
 			takes, *refused = false, true

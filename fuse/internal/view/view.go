@@ -49,6 +49,7 @@ type view struct {
 	busy    uint16        // disturbances under way
 	trust   Trust
 	resized bool    // a reply since the last write may have had another size than the kernel
+	guessed bool    // most was lowered by a reply that the kernel may yet have discarded
 	raising bool    // see Grow
 	short   bool    // the kernel may have a smaller size
 	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
@@ -79,7 +80,7 @@ func (t *Table) confirm(v *view, r Request) {
 		return
 	}
 	if (r.Thread == p.first || r.Thread == p.last) && t.madeAfter(r) >= p.at || clock(r.Began)-p.at > transit {
-		v.trust, v.most, v.proof = Sure, v.told, proof{}
+		v.trust, v.most, v.guessed, v.proof = Sure, v.told, v.guessed || v.most > v.told, proof{}
 	}
 }
 

@@ -164,3 +164,17 @@ func TestOnlyZerosBehindACutLookCleared(t *testing.T) {
 		}
 	}
 }
+
+func TestNoReplyIsHiddenAfterAnotherMountsTruncation(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		for _, size := range []uint64{100, 10} {
+			table := &Table{}
+			table.Tell(&dfs.Attr{Ino: ino, Size: 100}, Request{Certain: true}, leased)
+			table.TakesEnd(ino, by(2), ShortRead{End: size, Size: size})
+			table.Write(ino, 1, func() uint64 { return size + 1 })
+			if hidden := table.Growing(ino, 2); hidden != (size == 100) {
+				t.Errorf("after an end at %d, replies are hidden: %v", size, hidden)
+			}
+		}
+	})
+}
