@@ -363,11 +363,14 @@ func endangered(r *metapb.RepairsReply_Repair) bool {
 
 // paceRepair waits until repair may read or write n bytes in a data folder. It yields to programs, unless it is urgent.
 func (s *Server) paceRepair(ctx context.Context, dir string, n int, urgent bool) error {
-	p, rate, _ := s.repairs.pace.of(dir)
-	if !urgent {
-		rate = s.busy.yield(rate)
-	}
-	return p.Wait(ctx, time.Now(), n, rate)
+	p, _, _ := s.repairs.pace.of(dir)
+	return p.Wait(ctx, time.Now(), n, func() int64 {
+		_, rate, _ := s.repairs.pace.of(dir)
+		if urgent {
+			return rate
+		}
+		return s.busy.yield(rate)
+	})
 }
 
 // paceRead limits the verification of a chunk to the rate of repair.

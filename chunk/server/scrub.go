@@ -96,8 +96,11 @@ func (s *Server) scrubOn(ctx context.Context, at *scrubbed) error {
 // scrubDisk reads the fragments of one data folder.
 func (s *Server) scrubDisk(ctx context.Context, run *scrubRun, dir string, due func() time.Time) {
 	pace := func(n int) error {
-		p, rate, left := run.rest(dir)
-		return p.Wait(ctx, time.Now(), n, s.inTime(rate, left, time.Until(due())))
+		p, _, _ := s.scrubPace.of(dir)
+		return p.Wait(ctx, time.Now(), n, func() int64 {
+			rate, left := run.rest(dir)
+			return s.inTime(rate, left, time.Until(due()))
+		})
 	}
 	for f := run.next(dir); f != nil; f = run.next(dir) {
 		if _, still := s.store.Peek(dfs.ChunkID(f.Chunk)); still { // the list may be days old

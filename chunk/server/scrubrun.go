@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/pace"
 	"dfs/proto/metapb"
 )
 
@@ -101,9 +100,9 @@ func (r *scrubRun) progress() scrubbed {
 	return at
 }
 
-// rest returns the pacer of a data folder, its full rate, and the bytes that still have to pass it.
-func (r *scrubRun) rest(dir string) (p *pace.Limiter, rate int64, bytes uint64) {
-	p, rate, shared := r.limit.of(dir)
+// rest returns the full rate of a data folder, and the bytes that still have to pass at that rate.
+func (r *scrubRun) rest(dir string) (rate int64, bytes uint64) {
+	_, rate, shared := r.limit.of(dir)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for other, n := range r.left {
@@ -111,7 +110,7 @@ func (r *scrubRun) rest(dir string) (p *pace.Limiter, rate int64, bytes uint64) 
 			bytes += n
 		}
 	}
-	return p, rate, bytes
+	return rate, bytes
 }
 
 // report returns the progress for the leader. The scrub is late if it cannot end by due, even at its full rate.
@@ -126,7 +125,7 @@ func (r *scrubRun) report(due time.Time) *metapb.Scrub {
 	}
 	r.mu.Unlock()
 	out.PerSecond = uint64(float64(out.Done-r.before) / max(time.Since(r.began).Seconds(), 1e-3))
-	_, rate, bytes := r.rest(fullest)
+	rate, bytes := r.rest(fullest)
 	if late := float64(bytes)/float64(rate) - time.Until(due).Seconds(); late >= scrubSlack.Seconds() {
 		out.LateSeconds = uint64(late)
 	}

@@ -21,16 +21,21 @@ type Limiter struct {
 }
 
 // Wait waits until work of n bytes is within the rate. began is when that work began, which may be now.
-func (l *Limiter) Wait(ctx context.Context, began time.Time, n int, perSecond int64) error {
-	burst, limit := cmp.Or(l.Burst, 16<<10), rate.Limit(max(perSecond, 1))
-	l.once.Do(func() { l.bucket = rate.NewLimiter(limit, burst) })
-	l.bucket.SetLimitAt(began, limit)
-	var left time.Duration
-	for ; n > 0; n -= burst {
-		left = l.bucket.ReserveN(began, min(n, burst)).Delay()
-	}
-	if left > time.Millisecond { // a shorter debt is not worth a timer, and the next call pays it
-		wait.For(ctx, left)
+// It books at most a second of work at a time, so that a raised rate also speeds up those who wait.
+func (l *Limiter) Wait(ctx context.Context, began time.Time, n int, perSecond func() int64) error {
+	burst := cmp.Or(l.Burst, 16<<10)
+	for n > 0 && ctx.Err() == nil {
+		limit := max(perSecond(), 1)
+		l.once.Do(func() { l.bucket = rate.NewLimiter(rate.Limit(limit), burst) })
+		l.bucket.SetLimitAt(began, rate.Limit(limit))
+		booked := int(min(int64(n), limit))
+		var paid time.Duration // after began
+		for n -= booked; booked > 0; booked -= burst {
+			paid = l.bucket.ReserveN(began, min(booked, burst)).DelayFrom(began)
+		}
+		if began = began.Add(paid); time.Until(began) > time.Millisecond { // a shorter debt is not worth a timer, and the next call pays it
+			wait.For(ctx, time.Until(began))
+		}
 	}
 	return ctx.Err()
 }

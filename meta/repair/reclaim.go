@@ -392,6 +392,7 @@ func (kp *Keeper) gather(list []piece) (err error) {
 	left, bytes := bytesOfPieces(list), uint64(0)
 	defer kp.reclaims.gathering.Store(0)
 	var limit pace.Limiter
+	rate := func() int64 { return kp.group.Map().Setting("repair-rate", gatherRate) / gatherShare }
 	for fails := 0; len(list) > 0 && !kp.packingWeakens(); {
 		began := time.Now()
 		kp.reclaims.gathering.Store(left - bytes)
@@ -407,7 +408,7 @@ func (kp *Keeper) gather(list []piece) (err error) {
 			kp.term.Log("some bytes of nearly dead chunks cannot be rewritten now", err)
 		}
 		list, bytes = list[n:], bytes+size
-		if err := limit.Wait(kp.ctx, began, int(size), kp.group.Map().Setting("repair-rate", gatherRate)/gatherShare); err != nil {
+		if err := limit.Wait(kp.ctx, began, int(size), rate); err != nil {
 			return err
 		}
 	}

@@ -107,7 +107,7 @@ func (d *Defrag) rewriteAll(due []window, more int) (err error) {
 
 // pay waits until a rewrite is within the rate, or the term ends.
 func (d *Defrag) pay(began time.Time, cost uint64) {
-	_ = d.limit.Wait(d.term.Context(), began, int(cost), max(d.rate(), defragSlowest))
+	_ = d.limit.Wait(d.term.Context(), began, int(cost), func() int64 { return max(d.rate(), defragSlowest) })
 }
 
 // costOf returns the bytes of runs, and a page at least for each piece.
