@@ -107,7 +107,16 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 	must(t, c.chunks[3].start())
 	must(t, c.waitHealthy(healthyTimeout))
 
-	must(t, writeSynced(m.dir+"/large", random(200<<20, 1))) // several chunks, so that the server has one
+	// Placement is random, and a server with only a few bytes is drained before Prometheus looks.
+	must(t, eventually(2*time.Minute, "a large fragment on chunk-4", func() error {
+		f, err := os.CreateTemp(m.dir, "large")
+		must(t, err)
+		must(t, errors.Join(f.Close(), writeSynced(f.Name(), random(dfs.ChunkBytes, 1))))
+		if command(t, "", "find", c.dir+"/chunk-4/chunks", "-size", "+50M") == "" {
+			return os.ErrNotExist
+		}
+		return nil
+	}))
 	c.says(t, 0, "", "config", "set", "scrub-rate=64KiB")
 	c.says(t, 0, "", "config", "set", "scrub-every=1m")
 	c.says(t, 0, "", "config", "set", "repair-rate=64KiB")
@@ -118,8 +127,7 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 	p.fires(t, "SCRUB_LATE")
 
 	// The next leader waits for a mount that stands still.
-	_, err := os.Stat(m.dir + "/large")
-	must(t, err)
+	must(t, writeSynced(m.dir+"/small", []byte("the mount does not rest")))
 	leader := c.leader(t)
 	worker := m.worker()
 	must(t, syscall.Kill(worker, syscall.SIGSTOP))

@@ -7,6 +7,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -106,12 +107,24 @@ func (r results) read(in io.Reader, out io.Writer) error {
 			}
 			r.note(t, e, said[t])
 			if e.Action == "fail" || t.name == "" && e.Action == "pass" {
+				said[t] = withCauseLast(said[t])
 				flush(t)
 			}
 			delete(said, t)
 		}
 	}
 	return lines.Err()
+}
+
+// withCauseLast repeats the first lines of a long output, which the logs of the daemons have pushed out of sight.
+func withCauseLast(said []byte) []byte {
+	const screen, repeated = 50, 6
+	lines := slices.Collect(bytes.Lines(said))
+	if len(lines) <= screen {
+		return said
+	}
+	verdict := len(lines) - 1
+	return bytes.Join(slices.Concat(lines[:verdict], [][]byte{[]byte("    this output began with:\n")}, lines[:repeated], lines[verdict:]), nil)
 }
 
 // note keeps the result of a test function. If several runs have it, a failure counts most and a skip least.
