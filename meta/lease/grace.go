@@ -34,7 +34,9 @@ func (t *Table) BeginGrace(sessions []meta.Session) {
 			for d := t.Longest(); d > 0 && wait.For(t.term.Context(), d); {
 				d = min(t.patience(), graceMax-time.Since(began))
 			}
-			t.endGrace()
+			if t.term.Context().Err() == nil { // else the next leader waits for them
+				t.endGrace()
+			}
 		})
 	}
 }
