@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -74,7 +73,7 @@ func (e *Estate) unpin(f *estate.File) {
 	}
 	var more *lease.MoreParts
 	if f.Writer != 0 && e.heir.Writing != nil {
-		more = &lease.MoreParts{More: e.heir.Writing(f.Writer), Until: time.Now().Add(writePartMax)}
+		more = lease.AwaitParts(nil, e.heir.Writing(f.Writer))
 	}
 	e.fs.leases.Unpin(f.Lease.Entry, more)
 }

@@ -53,7 +53,7 @@ func (fs *FS) pin(ctx context.Context, in *inode) (*lease.Entry, error) {
 		}
 		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
 		// queue behind clients that wait for this write.
-		keeps := n != nil && n.Writes() && !l.Valid() && n.Parts.Awaited()
+		keeps := n != nil && n.Writes() && !l.Valid() && fs.link.Revocation() == nil && l.KeepForPart(n)
 		l.Mu.Unlock()
 		if !keeps {
 			if n, err := fs.acquire(ctx, in, nil); n != nil || err != nil {
@@ -135,6 +135,3 @@ func (fs *FS) noteCommitted(in *inode) {
 	in.committed = in.committing
 	l.Mu.Unlock()
 }
-
-// writePartMax is how long other sessions wait for the next part of a write.
-const writePartMax = 2 * time.Second

@@ -90,7 +90,7 @@ func (in *inode) pinStripes(ctx context.Context, s data.Span) (*lease.Entry, err
 			l.Mu.Unlock()
 			return n, nil
 		}
-		keeps := has && n.Parts.Awaited()
+		keeps := has && in.fs.link.Revocation() == nil && l.KeepForPart(n)
 		l.Mu.Unlock()
 		if !keeps {
 			return nil, nil

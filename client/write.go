@@ -27,7 +27,7 @@ func (f *File) Write(ctx context.Context, p []byte, off int64) (int, error) {
 }
 
 // WritePart is Write for a part of a larger write. No other client sees the file until the next
-// write to it, until more returns false, or until writePartMax has passed. With nil it is the last
+// write to it, until more returns false, or until 2 s have passed. With nil it is the last
 // part.
 func (f *File) WritePart(ctx context.Context, p []byte, off int64, goesOn func() bool) (int, error) {
 	return f.WriteWith(ctx, p, off, WriteOptions{Append: f.flags&flagAppend != 0, Direct: f.flags&flagDirect != 0, KillSuid: f.cred.UID != 0, GoesOn: goesOn})
@@ -151,7 +151,7 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 	var more *lease.MoreParts
 	// A later part that has to wait for a grant still comes before the writes of other clients.
 	if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
-		more = &lease.MoreParts{By: f, More: w.GoesOn, Until: time.Now().Add(writePartMax)}
+		more = lease.AwaitParts(f, w.GoesOn)
 	}
 	in.fs.leases.Unpin(held, more)
 	return n, kill, err

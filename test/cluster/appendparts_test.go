@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"sync"
 	"testing"
+	"time"
 
 	"dfs"
 	"dfs/client"
@@ -26,5 +28,34 @@ func TestPartsOfAnAppendKeepTheirOrderOverATakeover(t *testing.T) {
 		f = s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Handle: 1}})()[0]
 		part(2, "first ", s.estate.Receipts().Parts(f.Ino())[4])
 		user{t, "B", c.Client()}.reads("/f", []byte("first second"))
+	})
+}
+
+// The bound between two parts is for the kernel. A part that has come may wait much longer for the masters.
+func TestAppendStaysWholeOverALongOutage(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		ino := a.create(dfs.RootIno, "f")
+		a.ok("sync", a.fs.Sync(t.Context()))
+		mine, other := a.open(ino, oRDWR|oAppend), b.open(ino, oRDWR|oAppend)
+		var want []byte
+		part := func() (took time.Duration) {
+			began := time.Now()
+			c.ok(errorOf(mine.WritePart(t.Context(), []byte("a"), 0, func() bool { return true })))
+			want = append(want, 'a')
+			return time.Since(began)
+		}
+		part()
+		c.Kill("master-1")
+		var wg sync.WaitGroup
+		wg.Go(func() { b.write(other, []byte("b"), 0) })
+		wg.Go(func() { time.Sleep(10 * time.Second); c.Restart("master-1") })
+		for part() < time.Second {
+			time.Sleep(100 * time.Millisecond)
+		}
+		part()
+		mine.EndWrite()
+		wg.Wait()
+		b.holds(other, append(want, 'b'))
 	})
 }

@@ -14,8 +14,27 @@ type MoreParts struct {
 	Until time.Time
 }
 
+// partMax is how long other sessions wait for the next part of a write.
+const partMax = 2 * time.Second
+
+// AwaitParts begins the wait for the next part of a write by an open file.
+func AwaitParts(by any, more func() bool) *MoreParts {
+	return &MoreParts{By: by, More: more, Until: time.Now().Add(partMax)}
+}
+
 // Awaited reports whether the client still keeps the lease for the next part. p may be nil.
 func (p *MoreParts) Awaited() bool { return p != nil && time.Now().Before(p.Until) }
+
+// KeepForPart reports whether the lease is kept for the next part of a write, which has come and waits for a leader.
+// That starts the wait anew: its bound is for a kernel that sends no part.
+//
+// +checklocks:l.Mu
+func (l *Table) KeepForPart(n *Entry) bool {
+	if p := n.Parts; p != nil {
+		n.Parts = AwaitParts(p.By, p.More)
+	}
+	return n.Parts != nil
+}
 
 // Unpin ends pin. With more, the client keeps the lease until the next pin, or until no more
 // parts come.
