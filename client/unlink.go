@@ -66,7 +66,22 @@ func (fs *FS) discardUnless(ino dfs.Ino, known bool) {
 		fs.files.unnamed[ino] = struct{}{}
 	}
 	fs.files.mu.Unlock()
-	if unread && !known && (fs.Rules()&dfs.RuleTrash == 0 || in.nameless()) { // it may be back from the trash
+	if unread && !known && (fs.Rules()&dfs.RuleTrash == 0 || in.nameless()) && in.unreadableElsewhere() { // it may be back from the trash
 		in.discardDirty()
 	}
+}
+
+// unreadableElsewhere reports whether no other client can get the uncommitted bytes of a file without a name. An exclusive
+// lease alone does not prove that, because a client needs no lease to keep a file open.
+func (in *inode) unreadableElsewhere() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.fs.app.Full(in.attr.Layout) { // a recall would discard them too
+		return true
+	}
+	l := in.fs.leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(in.ino)
+	return n != nil && n.Private
 }

@@ -95,6 +95,7 @@ type Entry struct {
 	recalls    int         // that are being answered
 	QuietSince int64       // when another client, or the leader for this one, may have changed the inode last
 	unlocked   bool        // when the lease became exclusive, no other client had locks or waited for one
+	Private    bool        // it has been exclusive since this client made the inode, so no other client has that open
 	Polled     bool        // see metapb.Lease
 	used       uint32      // leases.beats at the last use; of a stale folder, the requests for its changes
 	place      *order.Place
@@ -220,7 +221,7 @@ func (l *Table) AddMade(attr *dfs.Attr, target string) {
 	n := l.addLocked(attr.Ino)
 	n.step(grantExclusive)
 	n.cacheAttr(attr)
-	n.unlocked, n.target, n.Opened = true, target, true
+	n.unlocked, n.Private, n.target, n.Opened = true, true, target, true
 }
 
 // Entry returns the lease on an inode; nil: there is none.

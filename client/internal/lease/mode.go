@@ -56,6 +56,7 @@ func stepOf(g *metapb.Lease) step {
 func (n *Entry) step(s step) bool {
 	next, allowed := transitions[n.mode][s]
 	if allowed {
+		n.Private = n.Private && next == Exclusive
 		if n.mode = next; next >= Shared {
 			n.last = next
 		}
