@@ -8,24 +8,24 @@ import (
 	"dfs/meta/row"
 )
 
-// inherit makes a new folder the heir of an old one.
-func (tx *tx) inherit(heir, old *row.Inode) error {
+// inherit makes a new folder the heir of an old one, which is from a snapshot unless that is 0.
+func (tx *tx) inherit(heir, old *row.Inode, snapshot uint64) error {
 	if !heir.IsDir() || tx.memo.level < ScaleLevel {
 		return nil
 	}
 	heir.Descent = row.Descent{Source: old.Ino, First: old.Family()}
-	return tx.t.Set(heir.HeirKey(), row.Marker)
+	return cmp.Or(tx.t.Set(heir.HeirKey(), row.Marker), tx.noteHeir(heir, old, snapshot))
 }
 
 // inheritFilled is inherit for a folder that somebody has made in the place of a removed one, and that a restore has filled.
-func (tx *tx) inheritFilled(heir, old *row.Inode) error {
+func (tx *tx) inheritFilled(heir, old *row.Inode, snapshot uint64) error {
 	if !heir.IsDir() || heir.Descent.First != 0 || heir.Ino == old.Family() || tx.memo.level < TrustLevel {
 		return nil
 	}
 	if today, err := tx.v.InodeRow(old.Ino); err != nil || today != nil && today.Nlink > 0 {
 		return err
 	}
-	return tx.inherit(heir, old)
+	return tx.inherit(heir, old, snapshot)
 }
 
 // dropHeir forgets a folder that is being freed.

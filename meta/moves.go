@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/trail"
 )
 
-// Across a border, mv(1) copies a folder and removes it. Its user cannot tell that from a rename, and expects a private
+// Across a border or out of the trash, mv(1) copies a folder and removes it. Its user sees a rename, and expects a private
 // target to close the old versions too. So the copy becomes the heir of its source, as a restored folder does. The state
 // knows the copy by its name: the same session has just been refused a rename to it. The copy of a file continues its
 // source as a restored file does, so that a purge takes both.
@@ -36,13 +38,13 @@ func (tx *tx) moveNote(dir *row.Inode, name string) (e Entry, prefix []byte, err
 	return e, prefix, err
 }
 
-func (tx *tx) followsMoves(in *row.Inode) bool {
-	return (in.IsDir() || in.IsFile()) && tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&dfs.RuleTrash != 0)
+func (tx *tx) followsMoves() bool {
+	return tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&dfs.RuleTrash != 0)
 }
 
 // expectCopy notes a rename that fails with EXDEV. It is the only row that a refused operation writes.
 func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
-	if !tx.followsMoves(source) {
+	if !tx.followsMoves() {
 		return nil
 	}
 	e, prefix, err := tx.moveNote(dir, name)
@@ -56,7 +58,7 @@ func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
 
 // inheritMoved makes a new inode the heir of the one that mv is copying to its name, if any.
 func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
-	if !tx.followsMoves(in) {
+	if !tx.followsMoves() {
 		return nil
 	}
 	ino, err := tx.takeMoved(dir, name)
@@ -67,7 +69,7 @@ func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
 	if source == nil || source.Nlink == 0 && source.Trashed == 0 || source.Type() != in.Type() {
 		return err
 	}
-	return cmp.Or(tx.inherit(in, source), tx.noteOrigin(in, source, dir, name))
+	return cmp.Or(tx.inherit(in, source, 0), tx.noteOrigin(in, source, dir, name))
 }
 
 // takeMoved returns what is being moved to a name: the top of a tree by its note, and the rest by the source of its parent.
@@ -80,9 +82,26 @@ func (tx *tx) takeMoved(dir *row.Inode, name string) (dfs.Ino, error) {
 		return 0, err
 	}
 	above, err := tx.v.InodeRow(dir.Descent.Source)
+	if above != nil && above.Trashed != 0 {
+		return tx.movedFromTrash(above, dir, name)
+	}
 	if above == nil || above.Area == dir.Area {
 		return 0, err
 	}
 	source, err := tx.v.Lookup(dfs.Cred{Checked: true}, above.Ino, name)
+	return source.Ino, FailureOf(err)
+}
+
+// movedFromTrash returns the entry with a name in a removed folder, if mv is taking that folder out of the trash as heir.
+func (tx *tx) movedFromTrash(removed, heir *row.Inode, name string) (dfs.Ino, error) {
+	entry, entryErr := tx.v.TrashRow(removed.Trashed, removed.Ino)
+	e, readErr := tx.v.Entry(TrailTable, uint64(removed.Ino))
+	t, err := trail.Decode(e.Value)
+	if err = cmp.Or(entryErr, readErr, err); err != nil || !slices.ContainsFunc(t.Heirs, func(p trail.Place) bool {
+		return p.Folder == heir.Ino && p.Name == trail.Moved && p.At.Nanos > entry.Time.Time().UnixNano()
+	}) {
+		return 0, FailureOf(err)
+	}
+	source, err := tx.v.TrashedAs(removed.Ino, name)
 	return source.Ino, FailureOf(err)
 }

@@ -44,7 +44,7 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	in, err := o.target(tx, from)
+	in, err := o.target(tx, from, old.SnapshotNumber)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -80,13 +80,13 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 }
 
 // target reads or makes the inode that becomes the copy.
-func (o *Recover) target(tx *tx, from *row.Inode) (*row.Inode, error) {
+func (o *Recover) target(tx *tx, from *row.Inode, snapshot uint64) (*row.Inode, error) {
 	if o.Into != 0 {
 		in, err := tx.stale(o.Into)
 		if err == nil && (in.Type() != from.Type() || !in.IsDir() && !in.IsFile()) {
 			err = dfs.EINVAL
 		} else if err == nil {
-			err = tx.inheritFilled(in, from)
+			err = tx.inheritFilled(in, from, snapshot)
 		}
 		return in, err
 	}
@@ -102,7 +102,7 @@ func (o *Recover) target(tx *tx, from *row.Inode) (*row.Inode, error) {
 	in.Rdev, in.Layout, in.Area, in.Target = from.Rdev, from.Layout, parent.Area, from.Target
 	in.S3 = from.S3.Copied()
 	tx.created(in)
-	return in, cmp.Or(tx.inherit(in, from), tx.noteOrigin(in, from, parent, o.Name), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
+	return in, cmp.Or(tx.inherit(in, from, snapshot), tx.noteOrigin(in, from, parent, o.Name), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

@@ -32,7 +32,11 @@ func (tx *tx) changeTrail(in *row.Inode, change func(t *trail.Trail, exists bool
 
 // addPlace adds a name to a trail, and gives its folder a trail too.
 func (tx *tx) addPlace(t *trail.Trail, dir *row.Inode, name string) (bool, error) {
-	t.Add(trail.Place{Folder: dir.Ino, Name: name, At: trail.Moment{Snapshot: tx.memo.LastSnapshot, Nanos: tx.c.Time.Time().UnixNano()}})
+	return tx.addPlaceAt(t, dir, name, tx.memo.LastSnapshot)
+}
+
+func (tx *tx) addPlaceAt(t *trail.Trail, dir *row.Inode, name string, snapshot uint64) (bool, error) {
+	t.Add(trail.Place{Folder: dir.Ino, Name: name, At: trail.Moment{Snapshot: snapshot, Nanos: tx.c.Time.Time().UnixNano()}})
 	return true, tx.changeTrail(dir, func(_ *trail.Trail, exists bool) (bool, error) { return !exists, nil })
 }
 
@@ -76,6 +80,16 @@ func (tx *tx) noteRemoval(in, dir *row.Inode, name string) error {
 			return false, nil
 		}
 		return tx.addPlace(t, dir, name)
+	})
+}
+
+// noteHeir notes that a folder continues an old one: as that was in a snapshot, or with 0 as it is.
+func (tx *tx) noteHeir(heir, old *row.Inode, snapshot uint64) error {
+	return tx.changeTrail(old, func(t *trail.Trail, _ bool) (bool, error) {
+		if snapshot == 0 {
+			return tx.addPlace(t, heir, trail.Moved)
+		}
+		return tx.addPlaceAt(t, heir, trail.Restored, snapshot)
 	})
 }
 

@@ -257,11 +257,13 @@ func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
 		return Reply{}, dfs.EINVAL
 	}
 	in, err := tx.trashVictim(o.Parent.Real(), o.Name)
-	if err != nil || in.IsDir() {
-		return Reply{}, orVerdict(err, dfs.EXDEV)
+	if err != nil {
+		return Reply{}, err
 	}
 	old, err := tx.victim(o.NewParent, o.NewName)
 	switch {
+	case in.IsDir():
+		err = orVerdict(FailureOf(err), dfs.EXDEV)
 	case errors.Is(err, dfs.ENOENT):
 		err = nil
 	case err != nil:

@@ -1,7 +1,8 @@
 // Package purge finds the files that a purge of a path has to reach. It only reads.
 //
 // One rule decides: a folder that was at or below the path until some moment brings in all that it had until then. Four
-// sources say what a folder had: the present, its trash, snapshots, and the trails of renames.
+// sources say what a folder had: the present, its trash, snapshots, and the trails of renames. A folder that mv or a
+// restore has copied counts as its copy until then.
 package purge
 
 import (
@@ -34,6 +35,7 @@ type Copies struct {
 type visit struct {
 	folder dfs.Ino
 	rest   string
+	source bool // only a copy of it, or of a folder above it, was there
 }
 
 type search struct {
@@ -49,7 +51,9 @@ type search struct {
 	files   map[dfs.Ino]bool     // true: it is counted
 	seen    map[dfs.Ino]uint64   // the last snapshot up to which a file was at the target
 	here    map[dfs.Ino]bool     // the target has the file today, or in its trash
+	before  map[dfs.Ino]uint64   // as seen, for the sources of copies
 	home    home
+	source  bool // of the visit that is being read
 	away    bool // the folder that is being read has another path today
 	folders bool
 }
@@ -60,7 +64,7 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 	s := &search{
 		v: v, below: below, uploads: newUploadSearch(below),
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
-		seen: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
+		seen: map[dfs.Ino]uint64{}, before: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
 	}
 	if s.trails, err = readTrails(v, stop); err != nil {
 		return c, err
@@ -90,6 +94,7 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 		if s.seen[ino] == 0 {
 			err = s.notePredecessor(ino, at)
 		}
+		s.seen[ino] = max(s.seen[ino], s.before[ino])
 		if err = cmp.Or(err, stop(), s.noteStray(&c, ino, restored)); err != nil {
 			return c, err
 		}
@@ -165,7 +170,9 @@ func (s *search) begin(place meta.Target, snapshots []meta.Snapshot) {
 func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
 	if !dir {
 		if rest == "" {
-			if s.files[ino] = false; !s.away {
+			if s.files[ino] = false; s.source {
+				s.before[ino] = max(s.before[ino], until.Snapshot)
+			} else if !s.away {
 				s.seen[ino] = max(s.seen[ino], until.Snapshot)
 			}
 		}
@@ -174,7 +181,7 @@ func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
 	if s.folders = s.folders || rest == ""; rest == "" && !s.below {
 		return
 	}
-	at := visit{ino, rest}
+	at := visit{ino, rest, s.source}
 	had := s.until[at]
 	until = trail.Moment{Snapshot: max(had.Snapshot, until.Snapshot), Nanos: max(had.Nanos, until.Nanos)}
 	if s.until[at] = until; until != had && !s.queued[at] {
@@ -195,6 +202,8 @@ func (s *search) seenIn(snapshot uint64, folder dfs.Ino, above trail.Moment) tra
 
 // read adds what a folder had.
 func (s *search) read(at visit) error {
+	s.addSource(at)
+	s.source = at.source
 	first, rest, _ := strings.Cut(at.rest, "/")
 	names := []string{first}
 	if first != "" && rest == "" && !object.IsEscaped(first) { // the object "a" beside the folder "a"
@@ -218,6 +227,19 @@ func (s *search) read(at visit) error {
 		}
 	}
 	return err
+}
+
+// addSource adds the folder that a visited one is a copy of.
+func (s *search) addSource(at visit) {
+	old, is := s.trails.sources[at.folder]
+	if !is || old.from > s.until[at].Nanos {
+		return
+	}
+	if old.name == trail.Restored { // it may have lived on elsewhere after that snapshot
+		old.to = s.seenIn(old.to.Snapshot, old.ino, old.to)
+	}
+	s.source = true
+	s.add(old.ino, true, at.rest, old.to)
 }
 
 // readMoved adds the inodes whose trails have a name of a folder. Here and below, the empty name means all.

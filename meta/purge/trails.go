@@ -11,8 +11,9 @@ import (
 
 // trails is meta.TrailTable, by inode and by folder.
 type trails struct {
-	of map[dfs.Ino]trail.Trail
-	in map[dfs.Ino][]stay
+	of      map[dfs.Ino]trail.Trail
+	in      map[dfs.Ino][]stay
+	sources map[dfs.Ino]stay // by heir
 }
 
 // A stay is the time for which an inode had a name.
@@ -35,7 +36,7 @@ func eachTrail(v meta.View, stop func() error, fn func(e meta.Entry, t trail.Tra
 }
 
 func readTrails(v meta.View, stop func() error) (*trails, error) {
-	all := &trails{of: map[dfs.Ino]trail.Trail{}, in: map[dfs.Ino][]stay{}}
+	all := &trails{of: map[dfs.Ino]trail.Trail{}, in: map[dfs.Ino][]stay{}, sources: map[dfs.Ino]stay{}}
 	return all, eachTrail(v, stop, func(e meta.Entry, t trail.Trail) error {
 		ino, came := dfs.Ino(e.Key), int64(0)
 		for _, p := range t.Places {
@@ -44,6 +45,9 @@ func readTrails(v meta.View, stop func() error) (*trails, error) {
 				s.from, s.to = came, trail.Now
 			}
 			all.in[p.Folder] = append(all.in[p.Folder], s)
+		}
+		for _, p := range t.Heirs {
+			all.sources[p.Folder] = stay{ino, true, p.Name, p.At.Nanos, p.At}
 		}
 		all.of[ino] = t
 		return nil
@@ -85,7 +89,7 @@ func SpentTrails(v meta.View, stop func() error) ([]meta.Entry, error) {
 	needed := map[dfs.Ino]bool{} // the folders through which other trails lead
 	var need func(trail.Trail) error
 	need = func(t trail.Trail) (err error) {
-		for _, p := range t.Places {
+		for _, p := range slices.Concat(t.Places, t.Heirs) {
 			if !needed[p.Folder] && err == nil {
 				needed[p.Folder] = true
 				e, readErr := v.Entry(meta.TrailTable, uint64(p.Folder))

@@ -14,7 +14,7 @@ import (
 	"dfs"
 )
 
-// PlacesMax is how many places a trail has. A further one pushes the oldest out.
+// PlacesMax is how many places a trail has, and how many heirs. A further one pushes the oldest out.
 const PlacesMax = 32
 
 // Moment is a point in history. Snapshots compare by their numbers, and entries of the trash by their times.
@@ -40,11 +40,28 @@ type Trail struct {
 	// Places has, oldest first, the names that a folder has lost. For a file it has those from a rename or a link that no
 	// rename has taken away again, so that the removal of a file needs no note.
 	Places []Place
+	// Heirs has the folders that continue this one, with Moved or Restored as their names. At has the time of the copy, and
+	// for a restore the snapshot that it is from.
+	Heirs []Place
 }
 
-// Add adds the newest place.
+// How a folder has got an heir. No file can have these names.
+const (
+	Moved    = "/m"
+	Restored = "/r"
+)
+
+// Add adds the newest place or heir.
 func (t *Trail) Add(p Place) {
-	t.Places = append(t.Places[max(len(t.Places)+1-PlacesMax, 0):], p)
+	list := t.listFor(p)
+	*list = append((*list)[max(len(*list)+1-PlacesMax, 0):], p)
+}
+
+func (t *Trail) listFor(p Place) *[]Place {
+	if p.Name == Moved || p.Name == Restored {
+		return &t.Heirs
+	}
+	return &t.Places
 }
 
 // Drop removes a name.
@@ -66,7 +83,7 @@ func (t *Trail) Encode() []byte {
 	if t.Dir {
 		b[0] = ofFolder
 	}
-	for _, p := range t.Places {
+	for _, p := range slices.Concat(t.Places, t.Heirs) {
 		for _, n := range [...]uint64{uint64(p.Folder), p.At.Snapshot, uint64(p.At.Nanos)} {
 			b = binary.BigEndian.AppendUint64(b, n)
 		}
@@ -92,7 +109,12 @@ func Decode(b []byte) (t Trail, err error) {
 		if !found {
 			return t, errDamaged
 		}
-		t.Places, b = append(t.Places, Place{dfs.Ino(number(b)), string(name), Moment{number(b[8:]), int64(number(b[16:]))}}), rest
+		p := Place{dfs.Ino(number(b)), string(name), Moment{number(b[8:]), int64(number(b[16:]))}}
+		list := t.listFor(p)
+		if list == &t.Places && len(t.Heirs) > 0 {
+			return t, errDamaged
+		}
+		*list, b = append(*list, p), rest
 	}
 	return t, nil
 }

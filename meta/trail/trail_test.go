@@ -19,7 +19,7 @@ func TestTrailKeepsTheNewestPlaces(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	whole := (&Trail{Dir: true, Origin: 7, Places: []Place{{1, "a", Moment{2, 3}}}}).Encode()
+	whole := (&Trail{Dir: true, Origin: 7, Places: []Place{{1, "a", Moment{2, 3}}}, Heirs: []Place{{4, Moved, Now}}}).Encode()
 	for n := range whole {
 		f.Add(whole[:n+1])
 	}
