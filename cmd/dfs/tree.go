@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"dfs"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/mountinfo"
 	"dfs/internal/text"
 	"dfs/internal/wait"
 	"dfs/meta"
@@ -156,7 +158,22 @@ func (g *global) treeOrder(cmd *cobra.Command, kind adminpb.TreeJobRequest_Kind,
 	case err == nil && from.Device != to.Device:
 		return nil, cli.Refusedf("%s and %s are on different mounts: name both on one mount, or use --root", cli.Printable(subject), cli.Printable(path))
 	}
-	return o, err
+	return o, cmp.Or(err, refuseMountsIn(o.subject))
+}
+
+// refuseMountsIn refuses a tree with a mountpoint. The masters know nothing of that, so a job would skip its files.
+func refuseMountsIn(tree string) error {
+	table, err := mountinfo.Read()
+	for _, m := range table {
+		if !strings.HasPrefix(m.Point, tree+"/") {
+			continue
+		}
+		var st unix.Statx_t // the table also has mounts that dfs covers
+		if unix.Statx(unix.AT_FDCWD, m.Point, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT|unix.AT_STATX_DONT_SYNC, 0, &st) == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+			return cli.Refusedf("%s is a mountpoint, whose files would be left out: unmount it, or use --root", cli.Printable(m.Point))
+		}
+	}
+	return err
 }
 
 // splitName is filepath.Split without final slashes. It leaves ".." to the kernel, because a symlink may come before it.

@@ -36,6 +36,7 @@ func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 func TestRemovalHidesNoProtectedFile(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "mkdir -p t/z other/z; touch t/g t/z/f; chattr +i t/z/f; "+failsWith("dfs remove t --yes", "z/f.*immutable")+"test -e t/g -a -e t/z/f",
+		`unshare -m sh -ec "mount -t tmpfs none other/z; `+failsWith("dfs clone other copy", "z is a mountpoint")+failsWith("dfs remove other --yes", "z is a mountpoint")+`"`,
 		"dfs remove other --yes; chattr -i t/z/f; dfs remove t --yes --wait")
 }
 
@@ -147,7 +148,15 @@ func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
 	newHistory(t).run(0, "mkdir q r d; dfs quota set q 1G; dfs quota set r 1G; echo secret | tee s t old d/s; echo other >d/o; dfs snapshot create s",
 		"rm t; mv s old d .dfs-trash/t q; mv q/s r; mv q/d/s q/d/g; rm r/s q/d/g q/t q/old",
 		failsWith("dfs purge old --yes", "other-paths")+"dfs purge old --yes --other-paths; for f in r/s q/d/g q/t; do dfs purge $f --yes; done",
-		`sleep 1.1; cat .dfs-snapshots/s/d/o; test -z "$(grep -r secret .dfs-snapshots/s .dfs-trash q/.dfs-trash r/.dfs-trash)"`)
+		`sleep 1.1; cat .dfs-snapshots/s/d/o; test -z "$(grep -r secret .dfs-snapshots/s .dfs-trash q/.dfs-trash r/.dfs-trash)"`,
+		// The copy of a folder continues its past, which has files that were not copied.
+		`for d in a b c e; do mkdir -p $d/sub; ln -s f $d/link; echo leak | tee $d/f $d/sub/gone; done; dfs snapshot create first
+		rm [abe]/sub/gone; sed -i s/k/ked/ [abe]/f; dfs snapshot create second`,
+		"mv a q; rm q/a/f q/a/link; dfs purge -r q/a --yes",
+		"mv b q; mv q/b r/new; dfs remove r/new --yes --wait; dfs purge r/new/f --yes; dfs purge r/new/sub/gone --yes",
+		"rm -r c; mv .dfs-trash/c back; mv back/f out; rm out back/sub/gone; dfs purge out --yes; dfs purge back/sub/gone --yes",
+		"mv e aside; echo work >aside/later; rm -r aside; dfs snapshot restore e --at second --yes; mv e last; dfs purge -r last --yes; cat .dfs-trash/aside/later",
+		"! grep -rs leak .dfs-snapshots/first .dfs-snapshots/second .dfs-trash q/.dfs-trash | grep .")
 }
 
 // A deep tree takes a command for each level, so the job outlasts the next calls.
@@ -170,7 +179,14 @@ func TestRestoresSayThatFilesHaveLessRedundancyThanTheirFolder(t *testing.T) {
 func TestTrashRestoreTakesAllVersionsOfAFolder(t *testing.T) {
 	const queue = "for n in 1 2 3; do mkdir -p $d/in/q; echo $n | tee $d/in/q/$n $d/in/same; rm -r $d/in; done; "
 	const whole = "; cat $d/in/q/1 $d/in/q/2 $d/in/q/3; grep 3 $d/in/same"
-	newHistory(t).run(0, "d=a; "+queue+"dfs trash restore a --all"+whole, "d=b; "+queue+"dfs trash restore b/in --since 10m"+whole)
+	h := newHistory(t)
+	h.run(0, "d=a; "+queue+"dfs trash restore a --all"+whole, "d=b; "+queue+"dfs trash restore b/in --since 10m"+whole)
+
+	m := h.mount(t)
+	h.run(0, "deep=$(printf 'd/%.0s' $(seq 30)); mkdir -p $deep; rm -r d; dfs trash restore "+m.dir+"/d; test -d $deep")
+	if n := m.requests(t, "lookup"); n > 3000 {
+		t.Errorf("%d lookups restore 30 nested folders", n)
+	}
 }
 
 func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {

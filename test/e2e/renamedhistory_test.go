@@ -37,6 +37,8 @@ func TestTrashRestoreNamesWhatStays(t *testing.T) {
 		"dfs trash restore m; test -e m/again/acl/f; getfacl m/again/acl | cmp - acl")
 	h.run(1001, "cd team; "+failsWith("dfs trash restore d", "other users in.*team/d")+"test -e d/mine",
 		"dfs trash empty team/d --yes 2>&1 | grep 'may not see.*team/d'")
+	h.run(0, "mkdir -p shared/d; touch shared/d/mine; chown 1001 shared/d/mine; rm -r shared/d")
+	h.run(1001, "cd team; "+failsWith("dfs trash restore ../shared/d/mine", "folder above it")+"dfs trash list ../shared | grep 'that you may see'")
 }
 
 func TestPurgeFollowsMovesThatNoSnapshotHasSeen(t *testing.T) {

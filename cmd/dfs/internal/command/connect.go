@@ -277,8 +277,12 @@ func MountOf(path string) (mountinfo.Mount, error) {
 		return mountinfo.Mount{}, err
 	}
 	// The last name may be a symlink that is meant itself; the folders before it
-	// are followed.
-	if dir, err := filepath.EvalSymlinks(filepath.Dir(abs)); err == nil {
+	// are followed. Mostly none is a symlink, which one walk shows. EvalSymlinks walks to each
+	// of them from the top, and in the trash each step asks the leader.
+	plain := &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
+	if fd, err := unix.Openat2(unix.AT_FDCWD, filepath.Dir(abs), plain); err == nil {
+		_ = unix.Close(fd)
+	} else if dir, err := filepath.EvalSymlinks(filepath.Dir(abs)); err == nil {
 		abs = filepath.Join(dir, filepath.Base(abs))
 	}
 	return MountAt(abs, path)

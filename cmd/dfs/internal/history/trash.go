@@ -208,6 +208,8 @@ func newTrashList(g *verbs) *cobra.Command {
 				switch {
 				case len(t.Rows) > 0:
 					t.Print(w, true)
+				case len(v.gaps.closed) > 0:
+					fmt.Fprintln(w, "the trash has nothing that you may see; your files in another user's removed folder show when that folder is restored")
 				case v.Keep > 0:
 					fmt.Fprintf(w, "the trash is empty; it keeps removed files for %s\n", command.SpanText(time.Duration(v.Keep)*time.Second))
 				default:

@@ -106,6 +106,7 @@ type untrashing struct {
 	newReaders bool
 	wide       bool          // more than one removal comes back
 	more       bool          // another round has to follow
+	unseen     bool          // a trash on the way to the path has entries that the user may not see
 	again      bool          // this is such a round
 	earlier    []string      // where the trash has folders of the path itself
 	skipped    leftout.Names // temporary files of the removal
@@ -216,6 +217,7 @@ func (u *untrashing) fill(ctx context.Context, e *removed, path, entry string) (
 func (u *untrashing) search(ctx context.Context, folder, trash string, names []string) (best []*removed, err error) {
 	list, err := u.entries(ctx, folder, names[0])
 	for _, e := range list {
+		u.unseen = u.unseen || e.name == "" && len(names) > 1
 		if err != nil || e.name != names[0] || len(names) > 1 && !e.isDir() {
 			continue
 		}
@@ -305,6 +307,8 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 	case rest == "":
 		err = u.planBelow(ctx, s, last)
 		last = nil
+	case last == nil && u.unseen:
+		err = cmp.Or(u.gaps.err(), fmt.Errorf("%s is not in the trash that you may see. If another user has removed a folder above it, that user or root can restore it; else see 'dfs log'", path))
 	case last == nil:
 		err = cmp.Or(u.gaps.err(), fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", path))
 	case last.isDir():

@@ -18,7 +18,7 @@ type obstacle string
 
 const (
 	nameTaken obstacle = "not restored, because the names are taken: %v. Rename what has them, and restore each by its path"
-	ofOthers  obstacle = "not restored: files of other users in %v. Their owners or root can restore them"
+	ofOthers  obstacle = "not restored: files or folders of other users in %v. Their owners, whoever removed them, or root can restore them"
 	notPut    obstacle = "not restored: %v"
 )
 
