@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/data"
 	"dfs/internal/openfile"
 	"dfs/internal/wait"
 )
@@ -35,6 +36,14 @@ func (k kernelFiles) Show(ctx context.Context, a *dfs.Attr, grow func(ino dfs.In
 		fs.kernel.Grow(a, func() bool { return grow(a.Ino, a.Size) })
 	}
 	return nil
+}
+
+// Refuse implements openfile.Files.
+func (k kernelFiles) Refuse(ino dfs.Ino, from, to int64) {
+	if in := k.fs.find(ino); in != nil {
+		defer in.release()
+		k.fs.kernel.DropRefused(&in.pages, data.Span{From: from, To: to})
+	}
 }
 
 // UseOf implements openfile.Files.

@@ -22,6 +22,11 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	if h == nil {
 		return 0, gofuse.EBADF
 	}
+	defer func() {
+		if int(written) < len(data) && input.WriteFlags&gofuse.WRITE_CACHE == 0 && input.Flags&unix.O_DIRECT == 0 && !h.direct {
+			fs.client.OpenFiles().Refuse(h.Ino(), int64(input.Offset)+int64(written), int64(input.Offset)+int64(len(data)))
+		}
+	}()
 	if input.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 {
 		if err := fs.killSetgidOnce(r, &input.InHeader, h); err != nil {
 			return 0, r.status(err)
@@ -75,7 +80,7 @@ func (fs *fileSystem) writeRest(r *request, h *fileHandle, input gofuse.WriteIn,
 	return done, nil
 }
 
-// caller.WritePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them
+// writePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them
 // after the open.
 func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) (n int, err error) {
 	w := client.WriteOptions{

@@ -20,6 +20,9 @@ type Use struct {
 // Files is the client's side.
 type Files interface {
 	UseOf(ino dfs.Ino) Use
+	// Refuse comes before the reply to a buffered write that has not written some bytes. The kernel has copied them into
+	// its pages already, and would go on showing them.
+	Refuse(ino dfs.Ino, from, to int64)
 
 	// Show comes before a reply with the attributes of a file. The kernel may discard that reply, and read on with its old
 	// size and pages. So if the file is open, Show waits until pages that have outlived their lease are gone. If another

@@ -3,7 +3,9 @@ package e2e
 import (
 	"errors"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,6 +34,23 @@ func TestChattrHoldsOnAllMounts(t *testing.T) {
 			chattr -$flag f d; cd "$0/$flag"; cat f >>../all; rm -r f d
 		done
 		test "$(xargs <../all)" = "one one more more"`, a.dir, b.dir)
+
+	// The kernel copies a write into its cached page before the mount can refuse it.
+	page := strings.Repeat("o", os.Getpagesize())
+	must(t, writeSynced(a.dir+"/cached", []byte(page)))
+	writer, err := os.OpenFile(b.dir+"/cached", os.O_RDWR, 0)
+	must(t, err)
+	command(t, "/", "chattr", "+i", a.dir+"/cached")
+	time.Sleep(1500 * time.Millisecond) // a mount keeps no pages of a file that another has just changed
+	for range 3 {
+		if got, err := os.ReadFile(writer.Name()); string(got) != page {
+			t.Errorf("after a refused write: %.8q, %v", got, err)
+		}
+		if _, err := writer.WriteAt([]byte("new"), 0); !errors.Is(err, unix.EPERM) {
+			t.Errorf("a write into a cached page: %v", err)
+		}
+	}
+	must(t, writer.Close())
 
 	// What a program has stored before the flag stays. Its open file and its mapping change nothing afterwards.
 	for flag, by := range map[string]*mount{"+i": a, "+a": b} {

@@ -75,6 +75,16 @@ func (k *Cache) DropStray(g *PageGuard, copied data.Span) {
 	k.DropRead(g, copied)
 }
 
+// DropRefused drops the pages into which the kernel has copied bytes that are not written.
+func (k *Cache) DropRefused(g *PageGuard, copied data.Span) {
+	k.Disown(g.Ino)
+	k.DropStray(g, copied)
+	select { // an earlier write may have filled a page too. If none has, the drop ends only after the reply
+	case <-k.dropping(k.life.Ctx, g.Ino, []data.Span{copied}):
+	case <-time.After(dropAlone):
+	}
+}
+
 // DropRead drops those pages of a span that reads have filled.
 func (k *Cache) DropRead(g *PageGuard, span data.Span) {
 	read := span.Pages()
