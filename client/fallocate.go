@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/data"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -46,9 +47,6 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		return err
 	}
 	defer in.unlockWriting()
-	if err := f.checkLocks(); err != nil {
-		return err
-	}
 	// The leader must have all earlier writes first.
 	if err := in.flushStoresWriting(ctx); err != nil {
 		return err
@@ -61,7 +59,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		Ino: uint64(in.ino), Mode: mode, Off: uint64(off), Len: uint64(n),
 	}}}
 	for {
-		reply, _, err := in.fs.changes.Apply(ctx, m, in.ino)
+		reply, _, err := in.fs.changes.Apply(queue.WithGuard(ctx, f.checkLocks), m, in.ino)
 		if err != nil {
 			return err
 		}

@@ -34,7 +34,9 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	fs := f.in.fs
 	s := locks.Change{Ino: f.in.ino, Lock: lock, Waits: wait && lock.Type != dfs.Unlocked, Interrupt: interrupt}
 	if s.Unlocks() {
-		f.fence(false)
+		if lock.Kind == dfs.LockFile || lock.Start == 0 && lock.End == dfs.LockEnd { // which bytes an earlier process has lost is unknown
+			f.fence(false)
+		}
 		f.in.forgetLostLocks(&s)
 	} else if err := f.checkLocks(); err != nil {
 		return err
@@ -100,12 +102,9 @@ func (f *File) MayBeLocked() bool {
 	return empty || f.in.fs.locks.AnyLocks(f.in.ino, func(dfs.Lock) bool { return true })
 }
 
-// HoldsLocks reports whether locks exist that were set through this File. Those that it has lost with an earlier process count.
+// HoldsLocks reports whether locks exist that were set through this File. Lost ones count until the program unlocks them.
 func (f *File) HoldsLocks() bool {
-	if f.fenced.Load() {
-		return true
-	}
-	return f.in.fs.locks.HeldThrough(f.in.ino, f.id)
+	return f.in.fs.locks.HeldThrough(f.in.ino, f.id) || f.checkLocks() != nil
 }
 
 // unlockFile removes the locks that were set through an open file, at its end.

@@ -55,6 +55,20 @@ func (f *File) checkLocksLocked() error {
 	return nil
 }
 
+// checkLocksOfStore is checkLocks for the write-back of a mapping, which no call may be waiting for.
+func (f *File) checkLocksOfStore() error {
+	f.in.mu.Lock()
+	defer f.in.mu.Unlock()
+	err := f.checkLocksLocked()
+	if err != nil && f.in.stale.drops == 0 {
+		f.in.overtakePages()
+	}
+	if err != nil {
+		f.in.reportLossLocked(dfs.EIO)
+	}
+	return err
+}
+
 // forgetLostLocks removes lost locks that the program unlocks.
 func (in *inode) forgetLostLocks(s *locks.Change) {
 	in.mu.Lock()

@@ -29,6 +29,9 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 	if !in.fs.kernel.Present() || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
 		return f.WriteWith(ctx, p, off, WriteOptions{})
 	}
+	if err := f.checkLocksOfStore(); err != nil {
+		return 0, err
+	}
 	bounded, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	spent, holes, err := in.spendStored(bounded, data.Span{From: off, To: off + int64(len(p))})

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/data"
+	"dfs/client/internal/queue"
 	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -58,6 +59,14 @@ func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 		}
 	}
 	return fs.setAttr(ctx, cred, ino, set)
+}
+
+// SetAttr is FS.SetAttr through an open file, as ftruncate(2) is. Like a write, it fails with EIO if the File has lost locks.
+func (f *File) SetAttr(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.Attr, error) {
+	if err := f.checkLocks(); err != nil {
+		return dfs.Attr{}, err
+	}
+	return f.in.fs.SetAttr(queue.WithGuard(ctx, f.checkLocks), cred, f.in.ino, set)
 }
 
 // setHere makes the change in memory, before uncommitted bytes are committed. The caller holds
@@ -153,6 +162,9 @@ func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
 }
 
 func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
+	if err := queue.CheckGuard(ctx); err != nil {
+		return dfs.Attr{}, err
+	}
 	p := set.toProto(ino)
 	at, mayQueue := fs.leases.Now(), !set.owner() || !fs.hasIntents(ino)
 	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return mayQueue }); ok {

@@ -22,7 +22,7 @@ type Adopted struct {
 	Flags  uint32
 	Cred   dfs.Cred
 	Lost   bool // it had uncommitted bytes
-	Locked bool // it had locks: reads and writes fail until the program unlocks or closes it
+	Locked bool // it had locks: reads and writes fail until the program unlocks all of it, or closes it
 	Synced bool // with Lost: it has lost only its locks, and no bytes
 
 	Handle uint64 // see File.SetHandle; 0: none

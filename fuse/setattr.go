@@ -14,7 +14,8 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	defer r.end(&status)
 	ino := fs.ino(input.NodeId)
 	set := setOf(&input.SetAttrInCommon)
-	if h := fs.file(input.Fh); set.Handle && h != nil && h.rollbacks.refuses(input.Pid) {
+	h := fs.file(input.Fh)
+	if set.Handle && h != nil && h.rollbacks.refuses(input.Pid) {
 		return gofuse.EINTR // a program that has called ftruncate(2) repeats it
 	}
 	var attr dfs.Attr
@@ -25,7 +26,12 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 		}
 	}
 	if err == nil {
-		attr, err = r.changeOnce(ino, func() (dfs.Attr, error) { return fs.client.SetAttr(r, fs.cred(&input.InHeader), ino, set) })
+		attr, err = r.changeOnce(ino, func() (dfs.Attr, error) {
+			if set.Handle && h != nil {
+				return h.SetAttr(r, fs.cred(&input.InHeader), set)
+			}
+			return fs.client.SetAttr(r, fs.cred(&input.InHeader), ino, set)
+		})
 	}
 	err = fs.durableAttr(r, err)
 	if input.Valid&gofuse.FATTR_MODE != 0 {

@@ -44,6 +44,13 @@ func TestProgramThatLostItsLockWritesNothing(t *testing.T) {
 						t.Errorf("%s without the lock: %v, want EIO", what, err)
 					}
 				}
+				if kind == dfs.LockFile { // the first call is the one that finds the session expired
+					refused("hole", f.Fallocate(ctx, dfs.FallocPunchHole|dfs.FallocKeepSize, 0, 100))
+				}
+				refused("truncate", errorOf(f.SetAttr(ctx, root, client.SetAttr{Size: new(uint64(1)), Handle: true})))
+				if !f.HoldsLocks() {
+					t.Error("the next process of the mount would not know of the lost lock")
+				}
 				_, err := f.Write(ctx, []byte("again"), 0)
 				refused("write", err)
 				_, err = f.Read(ctx, make([]byte, 5), 0)
@@ -64,4 +71,20 @@ func TestProgramThatLostItsLockWritesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLostLockOutlastsATakeoverAndTheUnlockOfOtherBytes(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, ctx := user{t, "A", c.Client()}, t.Context()
+		opens := []client.Adopted{{Ino: a.create(dfs.RootIno, "f"), Flags: oRDWR, Cred: root, Locked: true}}
+		files, err := a.fs.Adopt(ctx, opens)
+		c.ok(err)
+		a.fs.Reopen(ctx, opens, files)
+		f := files[0]
+		defer f.Release()
+		c.ok(f.SetLock(ctx, dfs.Lock{Kind: dfs.LockBytes, Type: dfs.Unlocked, Start: 500, End: 501}, false))
+		a.want("write", errorOf(f.Write(ctx, []byte("x"), 0)), dfs.EIO)
+		c.ok(f.SetLock(ctx, dfs.Lock{Kind: dfs.LockBytes, Type: dfs.Unlocked, End: dfs.LockEnd}, false))
+		a.put(f, []byte("x"), 0)
+	})
 }

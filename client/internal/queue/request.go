@@ -34,6 +34,9 @@ func (q *Queue) Request(ctx context.Context, inos []dfs.Ino, build func(ctx cont
 	}
 	for {
 		s := q.link.Current.Load()
+		if err := CheckGuard(ctx); err != nil {
+			return nil, 0, err
+		}
 		m, err := build(ctx, s)
 		if err == nil {
 			var reply *metapb.MutateReply
@@ -136,4 +139,19 @@ func (q *Queue) CommitHere(ctx context.Context, s *session.Session, m *metapb.Mu
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+}
+
+type guardKey struct{}
+
+// WithGuard makes each try of a Request depend on a check. A change that relies on a lock must not outlive the lock's session.
+func WithGuard(ctx context.Context, check func() error) context.Context {
+	return context.WithValue(ctx, guardKey{}, check)
+}
+
+// CheckGuard calls that check, if there is one.
+func CheckGuard(ctx context.Context) error {
+	if check, has := ctx.Value(guardKey{}).(func() error); has {
+		return check()
+	}
+	return nil
 }
