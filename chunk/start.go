@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"dfs"
 )
@@ -103,7 +104,8 @@ func (s *Store) goOn(v *volume, err error) bool {
 	s.mu.Lock() // of disks that fail at the same time, the last one must see the others
 	defer s.mu.Unlock()
 	others := slices.ContainsFunc(s.volumes, func(o *volume) bool { return o != v && !o.broken.Load() })
-	if !unreadable(err) || !others {
+	mangled := errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ENOENT) // the identity says that the folder is ours
+	if !unreadable(err) && !mangled || !others {
 		return false
 	}
 	if !v.broken.Swap(true) {

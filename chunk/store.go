@@ -241,7 +241,11 @@ func (s *Store) leaveOut(dir string, err error, folders int) bool {
 // unreadable reports whether the disk has failed. Other errors say that the folder does not belong to
 // this store.
 func unreadable(err error) bool {
-	for _, e := range []syscall.Errno{syscall.EIO, syscall.ENXIO, syscall.ENODEV, syscall.EROFS, syscall.ENOTCONN, syscall.ESTALE, syscall.ETIMEDOUT, syscall.EUCLEAN} {
+	for _, e := range []syscall.Errno{
+		syscall.EIO, syscall.ENXIO, syscall.ENODEV, syscall.EROFS, syscall.ENOTCONN, syscall.ESTALE, syscall.ETIMEDOUT, syscall.EUCLEAN,
+		syscall.EBADMSG,                                                     // ext4 and XFS have found a wrong checksum
+		syscall.ENODATA, syscall.EREMOTEIO, syscall.ENOLINK, syscall.EILSEQ, // the block layer: medium, target, transport, integrity
+	} {
 		if errors.Is(err, e) {
 			return true
 		}

@@ -129,7 +129,7 @@ func TestIdleDiskThatFailsIsFound(t *testing.T) {
 
 // Open leaves out a folder whose disk fails, if it has another one.
 func TestStoreOpensWithoutAFolderThatCannotBeRead(t *testing.T) {
-	for _, rule := range []string{"any b err=EIO", "any b/* err=EIO", "readdir b/chunks/7f err=EIO", "usage b err=EIO"} {
+	for _, rule := range []string{"any b err=EIO", "any b/* err=EIO", "readdir b/chunks/7f err=EIO", "usage b err=EIO", "any b/* err=EBADMSG", "readdir b/chunks/7f err=ENOTDIR"} {
 		t.Run(rule, func(t *testing.T) {
 			m := disk.NewMem()
 			cfg := chunk.Config{FS: m, Dirs: []string{"/b", "/a"}}

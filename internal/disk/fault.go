@@ -57,7 +57,7 @@ type Rule struct {
 
 var errnos = map[string]syscall.Errno{
 	"EIO": syscall.EIO, "ENOSPC": syscall.ENOSPC, "EACCES": syscall.EACCES, "EROFS": syscall.EROFS,
-	"EMFILE": syscall.EMFILE, "ENOENT": syscall.ENOENT, "EDQUOT": syscall.EDQUOT,
+	"EMFILE": syscall.EMFILE, "ENOENT": syscall.ENOENT, "EDQUOT": syscall.EDQUOT, "EBADMSG": syscall.EBADMSG, "ENOTDIR": syscall.ENOTDIR,
 }
 
 // ParseRule reads a rule: an operation, a pattern, and then any of err=NAME, after=N, times=N and
