@@ -26,11 +26,12 @@ const lostMax = 1 << 18
 
 // loss is what is left of a chunk with too few whole fragments, or with needed records in holes.
 type loss struct {
-	whole   uint32   // positions
-	damaged uint32   // positions of which some pages may be readable
-	holes   []uint32 // see holes.of
-	away    []string // servers that may still have a fragment
-	lacking []string // servers that run without theirs
+	whole    uint32   // positions
+	damaged  uint32   // positions of which some pages may be readable
+	holes    []uint32 // see holes.of
+	away     []string // servers that may still have a fragment
+	replaced []string // servers that are down, and may have had one
+	lacking  []string // servers that run without theirs
 
 	readable map[place]bool // the extents that salvage has tried; nil: none
 }
@@ -53,8 +54,8 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		f.Text += ", because a mount has ended whose last fsyncs are on servers that do not answer; if you give those servers up, these files may lack their last writes"
 	case len(l.holes) > 0:
 		f.Text += ", because their bytes were freed after the backup of the metadata"
-	case l.readable != nil:
-		f.Text += ", because some of their bytes are damaged in all copies; --repair saves the other files of this chunk"
+	case l.readable != nil && len(l.away) == 0:
+		f.Text += ", because some of their bytes are damaged in all copies within reach; --repair saves the other files of this chunk"
 	case l.doubtful(id):
 		f.Kind, f.Text = "doubtful", "only damaged copies are left: read these files, and replace those that fail"
 		if len(l.away) > 0 {
@@ -64,6 +65,9 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		f.Text += fmt.Sprintf(" while these servers or their disks are away: %s", strings.Join(l.away, ", "))
 	case len(l.lacking) > 0:
 		f.Text += ", unless a missing disk of these servers comes back: " + strings.Join(l.lacking, ", ")
+	}
+	if l != nil && len(l.holes) == 0 && len(l.replaced) > 0 {
+		f.Text += "; first start these servers, which may still have whole copies: " + strings.Join(l.replaced, ", ")
 	}
 	return f
 }
@@ -103,11 +107,28 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 			}
 		}
 	}
+	c.noteReplaced(m, count)
 	// The servers report these fragments as for a repair, so that the status knows of the loss too.
 	for _, b := range c.verify(ctx, m, remains, true) {
 		if b.errno == dfs.ENOENT || b.errno == dfs.ENODEV {
 			l := c.lossOf(b.chunk)
 			l.damaged, l.lacking = l.damaged&^(1<<b.position), append(l.lacking, m.Server(b.server).Name)
+		}
+	}
+}
+
+// noteReplaced names all servers that are down for those losses whose own servers are up. Any of them may have had the
+// chunk until repair-after.
+func (c *checking) noteReplaced(m *dfs.ClusterMap, chunks map[dfs.ChunkID]int) {
+	var down []string
+	for _, s := range m.Servers {
+		if s.State == dfs.ServerDown {
+			down = append(down, s.Name)
+		}
+	}
+	for id := range chunks {
+		if l := c.lost[id]; l != nil && len(l.away) == 0 {
+			l.replaced = down
 		}
 	}
 }

@@ -24,8 +24,6 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 	var doubts map[dfs.NodeID]string
 	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 || req.Change == adminpb.SetServerRequest_REMOVE && !req.Force {
 		doubts = kp.Doubts(ctx)
-	}
-	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 {
 		// Look now at what is missing.
 		if err := kp.chunks.update(ctx); err != nil {
 			return nil, kp.group.Failure(err)
@@ -239,7 +237,13 @@ func removable(m *dfs.ClusterMap, x *dfs.Server, st *State, force bool) error {
 		}
 	}
 	switch {
-	case groups == 0 || force:
+	case force:
+		return nil
+	case x.State == dfs.ServerDown && pinned == 0 && st.Lost > 0:
+		// A group forgets a server that it replaces, and only the rebuild then finds the other copies damaged.
+		return status.Errorf(codes.FailedPrecondition, "some data cannot be read, and chunk server %s may have the only copy of it: "+
+			"bring it or other servers back, or lose that data with --force. 'dfs check --lost' lists the files", x.Name)
+	case groups == 0:
 		return nil
 	case x.State != dfs.ServerDown:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is in %d placement groups: drain it first", x.Name, groups)

@@ -63,3 +63,26 @@ func TestReturningServerKeepsTheLastCopy(t *testing.T) {
 		})
 	})
 }
+
+func TestReplacedServerIsKeptWhenTheOtherCopiesAreDamaged(t *testing.T) {
+	guarded(t, Options{Masters: 1, ChunkServers: 4, RepairAfter: 5 * time.Second}, func(t *testing.T, c *Cluster) {
+		data, u := content(1, 20_000), user{t, "A", c.Client()}
+		c.briefly(t, func(u user) { u.writeFile("/f", data) })
+		var away *chunk
+		for _, s := range c.chunks {
+			if away == nil && len(s.server.Store().Chunks()) > 0 {
+				away = s
+			} else {
+				c.rot(s.fs, "/", data[:100])
+			}
+		}
+		c.Kill(away.name)
+		c.names("CHUNKS_UNREADABLE")
+		found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true})
+		u.mentions(fmt.Sprint(found), "whole copies: "+away.name)
+		u.mentions(fmt.Sprint(c.setServer(away.name, adminpb.SetServerRequest_REMOVE)), "may have the only copy")
+		c.Restart(away.name)
+		c.whole()
+		u.reads("/f", data)
+	})
+}
