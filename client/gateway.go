@@ -51,7 +51,7 @@ func (c committing) Commit(ctx context.Context, b *appender.Batch) (appender.Res
 // StartAppender starts a second appender, which follows the sessions and maps of the client. Call it once, right after Dial.
 func (g Gateway) StartAppender(commit Committer) *appender.Appender {
 	fs := g.fs
-	a := appender.New(appender.Config{Masters: committing{masters{fs.link, fs}, commit}, Pool: fs.link.Pool, Logger: fs.cfg.Logger, Host: fs.cfg.Host, Crowded: heuristic.Crowded.On()})
+	a := appender.New(appender.Config{Masters: committing{masters{fs.link, fs}, commit}, Skipped: fs.link.ReportSkipped, Pool: fs.link.Pool, Logger: fs.cfg.Logger, Host: fs.cfg.Host, Crowded: heuristic.Crowded.On()})
 	fs.appenders.Store(&[]*appender.Appender{fs.app, a})
 	a.Reset(g.Session())
 	if m := fs.link.Cluster.Load(); m != nil {

@@ -50,7 +50,7 @@ func newFS(cfg Config) *FS {
 		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.link.Pool, Activity: &fs.life.Activity, Logger: cfg.Logger,
 		Map: fs.link.WaitMap, Root: fs.Root, Revocation: fs.link.Revocation, Peers: fs.link.Peers,
 	})
-	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
+	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Skipped: fs.link.ReportSkipped, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})
 	fs.old, fs.atimes = snapshot.New(fs.link, fs.leases, fs.changes), atime.New(lf, fs.link, fs.changes, fs.sentAtime)
 	fs.here = local.Changer{Link: fs.link, Leases: fs.leases, Changes: fs.changes, Grants: fs.grants, Advice: &fs.advice}

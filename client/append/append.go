@@ -128,6 +128,8 @@ type Piece struct {
 	// Was says where the bytes are now, if the piece only brings them to another place. If the file
 	// has other bytes there when the piece is committed, nothing changes.
 	Was []dfs.Extent
+	// Spare is how many fragments it must get beyond those that a read needs. Wait fails with redundancy.ErrLess otherwise.
+	Spare int
 
 	file  *File
 	seq   uint64
@@ -191,6 +193,9 @@ type Config struct {
 	Pool    *rpc.Pool
 	Logger  *slog.Logger
 	Host    string // this machine's name in the cluster
+
+	// Skipped tells the leader that a slow server gets no new chunks for a time. It may be nil.
+	Skipped func(context.Context, dfs.NodeID, time.Duration)
 
 	// Crowded is for many callers near the servers that each wait for a few bytes. They share fewer, larger records and
 	// Commits. That costs a caller up to a round trip, and saves the servers syncs.
@@ -395,8 +400,9 @@ func (f *File) wait(ctx context.Context, seq uint64, early bool) (durable bool, 
 			return false, ErrClosed
 		}
 		if l := a.queues[f.pieces[0].Layout]; f.pieces[0].state == queued && time.Now().Before(l.fullUntil) {
+			err := l.refusal
 			a.mu.Unlock()
-			return false, dfs.ENOSPC
+			return false, err
 		}
 		changed := f.changed.Next()
 		a.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/redundancy"
 	"dfs/proto/chunkpb"
 )
 
@@ -128,11 +129,11 @@ func (a *Appender) fitLocked(layout dfs.Layout, acting []dfs.NodeID, now time.Ti
 	return verdict
 }
 
-// openLocked chooses a number for the next chunk of a layout, whose servers can take it. It reports
+// openLocked chooses a number for the next chunk of a layout, which at least so many servers can take. It reports
 // false if there is none now; the appender tries again when that changes.
 //
 // +checklocks:a.mu
-func (a *Appender) openLocked(l *layoutQueue) bool {
+func (a *Appender) openLocked(l *layoutQueue, least int) bool {
 	now := time.Now()
 	if now.Before(l.retryAt) || now.Before(l.fullUntil) {
 		return false
@@ -149,9 +150,18 @@ func (a *Appender) openLocked(l *layoutQueue) bool {
 		a.stuckLocked(l, now)
 		return false
 	}
+	if count(servers) < least {
+		a.tooFewLocked(l, least, now)
+		return false
+	}
 	seq := a.ids[best]
 	a.ids = slices.Delete(a.ids, best, best+1)
 	id := dfs.MakeChunkID(l.layout, seq)
+	for server, until := range a.full {
+		if now.Before(until) && count(servers) < count(a.cluster.ActingOf(id)) {
+			a.full[server] = now.Add(fullAside) // each further try would cost a chunk
+		}
+	}
 	c := &chunk{
 		id: id, session: a.session, epoch: a.cluster.Epoch, era: a.stats.Records / eraRecords, queue: l,
 		servers: servers, end: dfs.FirstRecord, acked: dfs.FirstRecord, used: now,
@@ -236,11 +246,6 @@ func (a *Appender) withoutLocked(layout dfs.Layout, now time.Time, out func(dfs.
 		if a.fitLocked(layout, servers, now) > slow {
 			continue
 		}
-		for id, until := range a.full {
-			if now.Before(until) {
-				a.full[id] = now.Add(fullAside) // each further try would cost a chunk
-			}
-		}
 		return i, servers
 	}
 	return -1, nil
@@ -282,7 +287,8 @@ func (a *Appender) stuckLocked(l *layoutQueue, now time.Time) {
 	case seen[suspected] > 0:
 		l.trouble = "a chunk server does not answer"
 	case seen[noRoom] > 0:
-		a.fullLocked(l, now)
+		l.trouble = "no space left on the chunk servers"
+		a.refuseLocked(l, now, dfs.ENOSPC)
 	default:
 		l.trouble = fmt.Sprintf("too few chunk servers are up: %s needs %d", l.layout, l.layout.MinWrite())
 	}
@@ -308,12 +314,25 @@ func (a *Appender) obstacleLocked(layout dfs.Layout, acting []dfs.NodeID, now ti
 	return noRoom
 }
 
-// fullLocked reports the lack of room to all callers that wait for pieces of a layout.
+// tooFewLocked requests other numbers if some group has at least so many servers that fit. Else it refuses the pieces.
 //
 // +checklocks:a.mu
-func (a *Appender) fullLocked(l *layoutQueue, now time.Time) {
-	l.fullUntil = now.Add(fullPause)
-	l.trouble = "no space left on the chunk servers"
+func (a *Appender) tooFewLocked(l *layoutQueue, least int, now time.Time) {
+	for pg, acting := range a.cluster.Acting {
+		if pg.Layout() == l.layout && count(acting) >= least && a.fitLocked(l.layout, acting, now) == fits {
+			a.stuckLocked(l, now)
+			return
+		}
+	}
+	l.trouble = redundancy.ErrLess.Error()
+	a.refuseLocked(l, now, redundancy.ErrLess)
+}
+
+// refuseLocked reports an error to all callers that wait for pieces of a layout.
+//
+// +checklocks:a.mu
+func (a *Appender) refuseLocked(l *layoutQueue, now time.Time, err error) {
+	l.fullUntil, l.refusal = now.Add(fullPause), err
 	for _, p := range slices.Clone(l.queue) {
 		if f := p.file; p == f.pieces[0] && !p.acked { // fsync has promised the bytes of an acknowledged piece
 			if report := f.discardLocked(); report != nil {

@@ -24,6 +24,7 @@ type layoutQueue struct {
 	bytes       int    // payload of them
 	stored      throughput
 	fullUntil   time.Time
+	refusal     error     // what waiting callers get until then
 	paused      time.Time // of the last write to the last chunk that was sealed for being idle
 	retryAt     time.Time // nothing is sent before
 	failures    int       // chunks that failed since the last success
@@ -150,7 +151,11 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 		(l.records >= gatherRecords || a.cfg.Crowded && l.records > 0) && l.queuedBytes < gatherBelow {
 		return nil
 	}
-	if l.chunk == nil && !a.openLocked(l) {
+	least := l.layout.Data() + l.queue[0].Spare
+	if l.chunk != nil && count(l.chunk.servers) < least {
+		a.retireLocked(l.chunk)
+	}
+	if l.chunk == nil && !a.openLocked(l, least) {
 		return nil
 	}
 	n, length := gather(l.queue)
@@ -158,7 +163,7 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 	space := dfs.RecordSpace(l.layout.FragmentLen(length))
 	if int(c.end)+space > dfs.ChunkBytes {
 		a.retireLocked(c)
-		if !a.openLocked(l) {
+		if !a.openLocked(l, least) {
 			return nil
 		}
 		c = l.chunk
@@ -213,7 +218,7 @@ func gather(queue []*Piece) (n, length int) {
 		p := queue[n]
 		start := place(length, queue[n-1], p)
 		oneFile = oneFile && p.file == first.file
-		if p.Area != first.Area || length >= bigPiece && !oneFile || len(p.Data) >= bigPiece || start+len(p.Data) > dfs.RecordBytes {
+		if p.Area != first.Area || p.Spare > first.Spare || length >= bigPiece && !oneFile || len(p.Data) >= bigPiece || start+len(p.Data) > dfs.RecordBytes {
 			break
 		}
 		length = start + len(p.Data)

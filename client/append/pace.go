@@ -54,6 +54,9 @@ func (a *Appender) slowLocked(id dfs.NodeID, now time.Time, reason string) {
 	p.aside = now.Add(d)
 	p.times++
 	a.stats.ServerSlow++
+	if a.cfg.Skipped != nil && !a.closed {
+		a.wg.Go(func() { a.cfg.Skipped(a.ctx, id, d) })
+	}
 	a.cfg.Logger.Warn("chunk server is slow and gets no new chunks for a while", "server", id.String(), "for", d, "reason", reason)
 	for _, l := range a.queues {
 		if c := l.chunk; c != nil && slices.Contains(c.servers, id) {

@@ -66,8 +66,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "MASTER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
-		Meaning: "The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader's disk, so a slow leader hands over to a faster master.",
-		Next:    "check its disk, and what else uses it",
+		Meaning: "The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader's disk, so a slow leader hands over to a faster master. As a note: its answers often reach the leader late.",
+		Next:    "check its disk, and what else uses it; for a note, check the load and the links of both machines",
 	},
 	{
 		Name: "PEER_UNREACHABLE", Severity: Warning, AlertAfter: 3 * time.Minute,
@@ -141,8 +141,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "SERVER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
-		Meaning: "The disks of a chunk server are much slower than those of other servers. Programs use the other servers where they can, and this one restores later what it missed.",
-		Next:    "check its disks, and what else uses them",
+		Meaning: "The disks of a chunk server are much slower than those of other servers, or (as a note) writers find it late again and again. Programs use the other servers where they can, and this one restores later what it missed.",
+		Next:    "check its disks, what else uses them, and its link",
 	},
 	{
 		Name: "DISK_HUNG", Severity: Warning, AlertAfter: 3 * time.Minute,

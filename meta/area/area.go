@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/redundancy"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
@@ -222,7 +223,7 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 			found = found[n:]
 		}
 	}
-	if err := k.Unpack(folder); err != nil {
+	if err := k.unpackFolder(redundancy.KeepSome(k.ctx), folder); err != nil {
 		return err
 	}
 	r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Done: true})
@@ -231,13 +232,15 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 
 // Unpack writes those bytes again that share a record with other files. A record has bytes of one area only from
 // then on.
-func (k *Keeper) Unpack(folder dfs.Ino) error {
-	return k.unpack(func(v meta.View, fn func(dfs.FileExtent) error) error { return v.EachPacked(folder, fn) })
+func (k *Keeper) Unpack(folder dfs.Ino) error { return k.unpackFolder(k.ctx, folder) }
+
+func (k *Keeper) unpackFolder(ctx context.Context, folder dfs.Ino) error {
+	return k.unpack(ctx, func(v meta.View, fn func(dfs.FileExtent) error) error { return v.EachPacked(folder, fn) })
 }
 
 // UnpackFiles is Unpack for some files that have just entered their areas.
 func (k *Keeper) UnpackFiles(files []*dfs.Attr) error {
-	return k.unpack(func(v meta.View, fn func(dfs.FileExtent) error) error {
+	return k.unpack(k.ctx, func(v meta.View, fn func(dfs.FileExtent) error) error {
 		for _, f := range files {
 			if err := v.EachPackedOf(f.Ino, f.Area, fn); err != nil && !errors.Is(err, dfs.ESTALE) {
 				return err
@@ -247,7 +250,7 @@ func (k *Keeper) UnpackFiles(files []*dfs.Attr) error {
 	})
 }
 
-func (k *Keeper) unpack(each func(meta.View, func(dfs.FileExtent) error) error) (err error) {
+func (k *Keeper) unpack(ctx context.Context, each func(meta.View, func(dfs.FileExtent) error) error) (err error) {
 	var mover repair.Mover
 	defer func() {
 		if mover != nil {
@@ -265,7 +268,7 @@ func (k *Keeper) unpack(each func(meta.View, func(dfs.FileExtent) error) error) 
 				return err
 			}
 		}
-		err := mover.Gather(k.ctx, list)
+		err := mover.Gather(ctx, list)
 		list, size = nil, 0
 		return err
 	}

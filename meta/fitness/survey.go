@@ -36,6 +36,28 @@ type Master struct {
 	since    time.Time // Answers has not changed
 	slow     int       // looks in a row
 	resigned bool
+	delays   delays
+}
+
+// A link that loses packets passes most probes. But each loss costs a timeout of TCP, which distance alone does not.
+const (
+	lateBy    = 200 * time.Millisecond // behind the fastest answer
+	lateLeast = 6
+)
+
+// delays has the times of a master's last answers; 0: none.
+type delays [40]time.Duration
+
+func (d *delays) add(took time.Duration) {
+	copy(d[1:], d[:])
+	d[0] = max(took, 1)
+}
+
+// Late reports whether many of the master's last answers were much later than others.
+func (m Master) Late() bool {
+	known := slices.DeleteFunc(m.delays[:], func(d time.Duration) bool { return d == 0 })
+	slices.Sort(known)
+	return len(known) > lateLeast && known[len(known)-lateLeast]-known[0] >= lateBy
 }
 
 // complaint is what the masters have heard against one daemon.
@@ -65,12 +87,16 @@ func (s *Service) askAll(ctx context.Context) {
 	defer cancel()
 	masters := s.digest.Load().masters
 	replies := make([]*metapb.FitnessReply, len(masters))
+	began, took := time.Now(), make([]time.Duration, len(masters))
 	var wg sync.WaitGroup
 	for i, m := range masters {
 		if m.ID == s.cfg.ID {
 			replies[i] = s.condition()
 		} else {
-			wg.Go(func() { replies[i] = s.ask(ctx, m.Addr) })
+			wg.Go(func() {
+				replies[i] = s.ask(ctx, m.Addr)
+				took[i] = time.Since(began)
+			})
 		}
 	}
 	wg.Wait()
@@ -78,7 +104,15 @@ func (s *Service) askAll(ctx context.Context) {
 	for i, m := range masters {
 		byID[m.ID] = replies[i]
 	}
-	s.survey.Store(last.next(byID, time.Now()))
+	next := last.next(byID, time.Now())
+	for i, m := range masters {
+		x := next.masters[m.ID]
+		if x.delays = last.masters[m.ID].delays; x.Answers {
+			x.delays.add(took[i])
+		}
+		next.masters[m.ID] = x
+	}
+	s.survey.Store(next)
 }
 
 // ask returns nil if a master does not answer.

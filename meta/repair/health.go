@@ -18,6 +18,7 @@ import (
 	"dfs/proto/adminpb"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // Times and bounds of the map and its servers.
@@ -45,6 +46,10 @@ func (kp *Keeper) ReportServer(ctx context.Context, req *metapb.ReportServerRequ
 	}
 	if server.State != dfs.ServerUp { // decided already
 		return &metapb.ReportServerReply{Epoch: uint64(m.Epoch), Up: server.State == dfs.ServerDrain}, nil
+	}
+	if req.SkippedNanos > 0 {
+		kp.skipped.note(server.ID, rpc.HostName(ctx), time.Duration(req.SkippedNanos))
+		return &metapb.ReportServerReply{Epoch: uint64(m.Epoch), Up: true}, nil
 	}
 	// Many clients report the same server at once. So it is probed once, also when the first of these clients has
 	// gone.

@@ -71,6 +71,7 @@ type Keeper struct {
 	moves    moves
 	reclaims reclaims
 	damages  damages
+	skipped  skipped
 	changes  serverChanges
 	census   atomic.Pointer[Census] // of the last map that a status has asked for
 	waits    atomic.Pointer[Waits]  // of the last round of rebalance

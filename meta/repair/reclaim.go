@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/gossip"
 	"dfs/internal/pace"
+	"dfs/internal/redundancy"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
@@ -126,7 +127,13 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	}
 	err = cmp.Or(packing.Wait(), kp.ctx.Err())
 	// What could not be rewritten, for instance of a file that changes all the time, stays until the next look.
-	kp.orderHoles(kp.stillLive(sparse), found)
+	sparse = kp.stillLive(sparse)
+	kp.orderHoles(sparse, found)
+	if errors.Is(err, redundancy.ErrLess) {
+		for _, d := range sparse {
+			kp.reclaims.postpone(d)
+		}
+	}
 	return more && err == nil, err
 }
 
@@ -268,9 +275,8 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 		case !packingPays(&d.chunk, pieces, whole) && !(d.small && whole):
 			d.gather = gatherNot
 		case bytes > room:
-			if d.gather = gatherNot; len(r.cramped) < reclaimChunks {
-				r.cramped = append(r.cramped, uint64(d.chunk.ID))
-			}
+			d.gather = gatherNot
+			r.postpone(d)
 		case bytes > left:
 			d.gather = gatherLater
 		default:
@@ -279,6 +285,13 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 	}
 	sortPieces(gathered)
 	return gathered, nil
+}
+
+// postpone has a later look pack a chunk, even if no more of it dies.
+func (r *reclaims) postpone(d *dying) {
+	if len(r.cramped) < reclaimChunks {
+		r.cramped = append(r.cramped, uint64(d.chunk.ID))
+	}
 }
 
 // dyingChunks lists the chunks with enough dead bytes to reclaim, and then the small ones.
@@ -402,7 +415,7 @@ func (kp *Keeper) gather(list []piece) (err error) {
 			n++
 		}
 		if err := movePieces(kp, mover, list[:n]); err != nil {
-			if fails++; fails == gatherFails || kp.ctx.Err() != nil {
+			if fails++; fails == gatherFails || errors.Is(err, redundancy.ErrLess) || kp.ctx.Err() != nil {
 				return err
 			}
 			kp.term.Log("some bytes of nearly dead chunks cannot be rewritten now", err)
@@ -418,10 +431,14 @@ func (kp *Keeper) gather(list []piece) (err error) {
 
 // movePieces copies pieces, and gives their rows the new place.
 func movePieces(kp *Keeper, mover Mover, pieces []piece) error {
-	if kp.node.Level() < meta.ExactLevel {
-		return mover.Gather(kp.ctx, extentsOf(pieces))
+	ctx := redundancy.KeepAll(kp.ctx)
+	if kp.urgent() {
+		ctx = redundancy.KeepSome(kp.ctx)
 	}
-	return mover.CopyBytes(kp.ctx, extentsOf(pieces), func(holder dfs.Ino) error {
+	if kp.node.Level() < meta.ExactLevel {
+		return mover.Gather(ctx, extentsOf(pieces))
+	}
+	return mover.CopyBytes(ctx, extentsOf(pieces), func(holder dfs.Ino) error {
 		for _, op := range repointsOf(holder, pieces) {
 			if err := kp.cfg.Keep(kp.ctx, op); err != nil {
 				return err

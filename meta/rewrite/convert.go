@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/internal/redundancy"
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
@@ -263,7 +264,7 @@ func (c *conversion) again(ctx context.Context) error {
 			return nil
 		case n == convertAgain:
 			for _, m := range found {
-				c.skip(m.ino, errors.New("programs move or write it again and again"))
+				c.skip(m.ino, errors.New("it cannot be read (see 'dfs check --lost'), or programs move or write it again and again"))
 			}
 			for _, folder := range folders {
 				c.skip(folder, errNameless)
@@ -373,26 +374,41 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 		c.change(func(j *meta.Job) { j.Files++ })
 		return nil
 	}
-	for try := 1; ; try++ {
-		moved, err := c.mover.Convert(ctx, ino, layout, c.moved)
-		switch {
-		case err == nil || errors.Is(err, dfs.ESTALE): // done, or removed meanwhile
-			c.change(func(j *meta.Job) {
-				j.Files++
-				j.Changed++
-				j.Left += moved.Left
-			})
-			return nil
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case try == convertTries:
-			c.jobs.term.Logger().Error("a file cannot be converted", "ino", ino, "err", err)
-			c.skip(ino, err)
-			c.change(func(j *meta.Job) { j.Files++ })
+	var moved dfs.Moved
+	err = c.attempt(ctx, func(ctx context.Context) (err error) {
+		if moved, err = c.mover.Convert(ctx, ino, layout, c.moved); errors.Is(err, dfs.ESTALE) { // removed meanwhile
 			return nil
 		}
+		return err
+	})
+	switch {
+	case err == nil:
+		c.change(func(j *meta.Job) {
+			j.Files++
+			j.Changed++
+			j.Left += moved.Left
+		})
+	case ctx.Err() != nil:
+		return ctx.Err()
+	default:
+		c.jobs.term.Logger().Error("a file cannot be converted", "ino", ino, "err", err)
+		c.skip(ino, err)
+		c.change(func(j *meta.Job) { j.Files++ })
+	}
+	return nil
+}
+
+// attempt repeats a move that fails some times, and for as long as it would cost redundancy.
+func (c *conversion) attempt(ctx context.Context, move func(context.Context) error) error {
+	for tries, pause := 0, jobsRetry; ; {
+		err := move(redundancy.KeepAll(ctx))
+		if errors.Is(err, redundancy.ErrLess) {
+			pause = min(2*pause, jobsRetryMax)
+		} else if tries++; err == nil || tries == convertTries || ctx.Err() != nil {
+			return err
+		}
 		c.jobs.troubled(c.now().ID, err)
-		if !wait.For(ctx, jobsRetry) {
+		if !wait.For(ctx, pause) {
 			return ctx.Err()
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/repair"
 )
@@ -160,11 +159,7 @@ func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, la
 	write := func(ctx context.Context, list []dfs.FileExtent, use func(dfs.Ino) error) error {
 		return c.mover.CopyBytesAs(ctx, list, layout, use)
 	}
-	err := repair.MoveTogether(ctx, c.jobs.group, write, batch)
-	for try := 1; err != nil && try < convertTries && wait.For(ctx, jobsRetry); try++ {
-		c.jobs.troubled(c.now().ID, err)
-		err = repair.MoveTogether(ctx, c.jobs.group, write, batch)
-	}
+	err := c.attempt(ctx, func(ctx context.Context) error { return repair.MoveTogether(ctx, c.jobs.group, write, batch) })
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/internal/pace"
+	"dfs/internal/redundancy"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
@@ -19,6 +20,7 @@ const (
 	defragRate    = 16 << 20 // bytes a second, while defrag-rate is not set
 	defragSlowest = 64 << 10 // bytes a second: it bounds the pause after a batch
 	defragBatch   = 4 << 20  // bytes rewritten together
+	defragRests   = 10       // a pause while too few servers take data, in rests of a file
 	defragLooks   = 4        // for due windows, in the time for which a file has to rest
 )
 
@@ -65,6 +67,9 @@ func (d *Defrag) Run() {
 			d.runs.Store(false)
 		}
 		d.term.Log("cannot rewrite scattered ranges of files now", err)
+		if errors.Is(err, redundancy.ErrLess) { // each attempt leaves garbage on the other servers
+			wait.For(d.term.Context(), defragRests*rest)
+		}
 	}
 }
 
@@ -140,7 +145,7 @@ func (d *Defrag) rewrite(runs [][]dfs.FileExtent) error {
 	if err := d.open(); err != nil {
 		return err
 	}
-	return d.mover.Rewrite(d.term.Context(), runs)
+	return d.mover.Rewrite(redundancy.KeepAll(d.term.Context()), runs)
 }
 
 func (d *Defrag) open() error {

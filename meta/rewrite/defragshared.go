@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/redundancy"
 	"dfs/meta"
 	"dfs/meta/query"
 	"dfs/meta/repair"
@@ -162,7 +163,7 @@ func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[
 		err = d.open()
 		for _, batch := range repair.Batches(list) {
 			if err == nil {
-				err = repair.MoveTogether(d.term.Context(), d.term.Group(), d.mover.CopyBytes, batch)
+				err = repair.MoveTogether(redundancy.KeepAll(d.term.Context()), d.term.Group(), d.mover.CopyBytes, batch)
 			}
 		}
 	}

@@ -144,6 +144,7 @@ func (j *Jobs) troubled(id uint64, err error) {
 const (
 	jobsEvery     = 10 * time.Second // between looks for jobs without a wake-up
 	jobsRetry     = 2 * time.Second  // after an error
+	jobsRetryMax  = 30 * time.Second // while too few servers take data
 	saveEvery     = time.Second      // between notes of a job's progress
 	convertPage   = 256              // entries of a folder in one part
 	convertAtOnce = 8                // files converted at the same time

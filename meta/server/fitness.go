@@ -9,6 +9,7 @@ import (
 	"dfs/gossip"
 	"dfs/meta/fitness"
 	"dfs/meta/repair"
+	"dfs/proto/adminpb"
 )
 
 // newFitness returns the part of a master that decides whether it should lead.
@@ -34,6 +35,19 @@ func (d *diagnosis) masterDisks() {
 				others = fmt.Sprintf(" that takes another master %v", c.Usual.Round(time.Microsecond))
 			}
 			d.say("MASTER_SLOW", warning, "look at its disk and what else uses it", "master %s takes %v for a sync%s", m.Name, c.Sync.Round(time.Millisecond), others)
+		case c.Late():
+			d.say("MASTER_SLOW", note, checkLink+"; if all masters are late, move the leader with 'dfs master transfer NAME'", "the answers of master %s often reach the leader %s late", m.Name, d.Leader)
+		}
+	}
+}
+
+const checkLink = "check the load of both machines, and their links for lost packets and low speed"
+
+// skipped names a server that writers leave out. That is only a note, because it outlasts its cause by minutes.
+func (d *diagnosis) skipped(x *adminpb.Server) {
+	if l, id := d.s.leading.Load(), dfs.NodeID(x.Id); l != nil && d.s.fitness.UnreachedBy(id) == "" {
+		if by, is := l.keeper.SkippedBy(id); is {
+			d.say("SERVER_SLOW", note, checkLink, "chunk server %s has answered late again and again, so writers such as %s leave it out", x.Name, by)
 		}
 	}
 }

@@ -236,6 +236,8 @@ func (d *diagnosis) repair(restored bool) {
 			next = d.downAdvice()
 		} else if slices.ContainsFunc(d.Servers, isFull) {
 			next = "make room on the full servers: what they lack waits for that"
+		} else if slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return x.DiskHung || x.DiskUnreadable }) {
+			next = "mend or replace the failed disks, unless other disks take their data after repair-after"
 		}
 		d.say("REPAIRING", warning, next, "%s", repairText(r))
 	}
@@ -321,6 +323,8 @@ func (d *diagnosis) disks() {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
 		} else if time.Duration(x.SyncNanos) >= slowAlone {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond))
+		} else if !x.DiskHung && !x.DiskUnreadable {
+			d.skipped(x)
 		}
 	}
 }

@@ -3,8 +3,10 @@ package trees
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"dfs"
+	"dfs/internal/redundancy"
 	"dfs/meta"
 	"dfs/meta/query"
 	"dfs/meta/repair"
@@ -22,8 +24,11 @@ func (c *cloning) dropDeadBytes(ctx context.Context) error {
 		})
 		for _, batch := range repair.Batches(pieces) {
 			if err == nil {
-				err = repair.MoveTogether(ctx, c.t.group, mover.CopyBytes, batch)
+				err = repair.MoveTogether(redundancy.KeepAll(ctx), c.t.group, mover.CopyBytes, batch)
 			}
+		}
+		if errors.Is(err, redundancy.ErrLess) {
+			return nil
 		}
 		return err
 	})

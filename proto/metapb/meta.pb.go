@@ -7684,6 +7684,7 @@ type ReportServerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        uint64                 `protobuf:"fixed64,1,opt,name=server,proto3" json:"server,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	SkippedNanos  int64                  `protobuf:"varint,3,opt,name=skipped_nanos,json=skippedNanos,proto3" json:"skipped_nanos,omitempty"` // if set, the server is only late, and the client writes around it for so long
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7730,6 +7731,13 @@ func (x *ReportServerRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ReportServerRequest) GetSkippedNanos() int64 {
+	if x != nil {
+		return x.SkippedNanos
+	}
+	return 0
 }
 
 type ReportServerReply struct {
@@ -9826,10 +9834,11 @@ const file_meta_proto_rawDesc = "" +
 	"\x0fWatchMapRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\achanges\x18\x02 \x01(\bR\achanges\x12\x12\n" +
-	"\x04base\x18\x03 \x01(\x04R\x04base\"E\n" +
+	"\x04base\x18\x03 \x01(\x04R\x04base\"j\n" +
 	"\x13ReportServerRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"9\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
+	"\rskipped_nanos\x18\x03 \x01(\x03R\fskippedNanos\"9\n" +
 	"\x11ReportServerReply\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x0e\n" +
 	"\x02up\x18\x02 \x01(\bR\x02up\"\x93\x01\n" +

@@ -29,6 +29,8 @@ const (
 	pathDropsNew   pathFault = "drops new connections"
 	pathDropsCalls pathFault = "drops the sender's own connections"
 	pathDropsLarge pathFault = "drop large"
+	pathLossy      pathFault = "delays each write in two of four seconds"
+	pathLate       pathFault = "delays each answer"
 )
 
 // paths is a network in which single paths fail.
@@ -88,8 +90,11 @@ func (c *pathConn) loses(f pathFault, bytes int) bool {
 
 func (c *pathConn) Write(b []byte) (int, error) {
 	f := c.p.fault(c.from, c.to)
-	if f == pathDropsCalls {
+	switch {
+	case f == pathDropsCalls:
 		f = pathDrops
+	case f == pathLossy && time.Now().Unix()%4 < 2:
+		time.Sleep(210 * time.Millisecond)
 	}
 	if c.loses(f, len(b)) {
 		return len(b), nil
@@ -100,6 +105,9 @@ func (c *pathConn) Write(b []byte) (int, error) {
 func (c *pathConn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(b)
+		if c.p.fault(c.from, c.to) == pathLate {
+			time.Sleep(210 * time.Millisecond)
+		}
 		if err != nil || !c.loses(c.p.fault(c.to, c.from), n) {
 			return n, err
 		}

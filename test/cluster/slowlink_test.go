@@ -41,3 +41,19 @@ func TestWriterBehindASlowLinkHoldsNoReaderForLong(t *testing.T) {
 		}
 	})
 }
+
+func TestBadLinksAreNamed(t *testing.T) {
+	onPaths(t, Options{Masters: 3, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		u := p.mount(t, c, "anna")
+		p.fail("anna", "chunk-1", pathLate)
+		p.fail("*", "master-2", pathLossy)
+		p.fail("*", "master-3", pathLossy)
+		f := u.file(dfs.RootIno, "f")
+		for range 35 {
+			u.syncs(f, content(1, 20_000), 0)
+			time.Sleep(time.Second)
+		}
+		c.names("chunk server chunk-1") // as slow, or as unreachable if a probe queues behind the appends
+		c.names("MASTER_SLOW", "late")
+	})
+}

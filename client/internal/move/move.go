@@ -13,6 +13,7 @@ import (
 	"dfs/client/fetch"
 	"dfs/client/internal/life"
 	"dfs/client/internal/session"
+	"dfs/internal/redundancy"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -130,7 +131,7 @@ func (m *pass) move(ctx context.Context, run []dfs.FileExtent) (seq uint64, err 
 	if data == nil {
 		return 0, err
 	}
-	seq = m.submit(m.layout, run, data)
+	seq = m.submit(ctx, m.layout, run, data)
 	m.App.Push()
 	return seq, nil
 }
@@ -162,13 +163,14 @@ func isRun(run []dfs.FileExtent) bool {
 }
 
 // submit submits the bytes of extents that follow each other in the file.
-func (m *pass) submit(layout dfs.Layout, run []dfs.FileExtent, data []byte) (seq uint64) {
+func (m *pass) submit(ctx context.Context, layout dfs.Layout, run []dfs.FileExtent, data []byte) (seq uint64) {
 	was := make([]dfs.Extent, len(run))
 	for i := range run {
 		was[i] = run[i].Extent
 	}
 	return m.file.Submit(&appender.Piece{
 		Off: int64(run[0].Off), Data: data, Buffer: appender.NewBuffer(data, func(*appender.Buffer) {}), Layout: layout, Area: m.area, Was: was,
+		Spare: redundancy.Spare(ctx, layout, run...),
 	})
 }
 
@@ -208,7 +210,7 @@ func (mv *Mover) RewriteRuns(ctx context.Context, runs [][]dfs.FileExtent) error
 			m.file = mv.App.NewFile(e.Ino, m)
 			files[e.Ino] = m
 		}
-		m.submit(e.Chunk.Layout(), run, data[i])
+		m.submit(ctx, e.Chunk.Layout(), run, data[i])
 	}
 	mv.App.Push()
 	for _, m := range files {
@@ -245,7 +247,11 @@ func (mv *Mover) WriteCopies(ctx context.Context, ino dfs.Ino, list []dfs.FileEx
 	m.file = mv.App.NewFile(ino, m)
 	for i, e := range list {
 		if data[i] != nil {
-			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: cmp.Or(layout, e.Chunk.Layout()), Area: e.Area})
+			target := cmp.Or(layout, e.Chunk.Layout())
+			m.file.Submit(&appender.Piece{
+				Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: target, Area: e.Area,
+				Spare: redundancy.Spare(ctx, target, e),
+			})
 		}
 		at += int64(e.Len)
 	}

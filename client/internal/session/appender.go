@@ -53,6 +53,16 @@ func (k *Link) Report(ctx context.Context, server dfs.NodeID, reason string) (bo
 	return reply.Up, dfs.Epoch(reply.Epoch), nil
 }
 
+// ReportSkipped tells the leader that this client writes around a slow server for a time.
+func (k *Link) ReportSkipped(ctx context.Context, server dfs.NodeID, d time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	_ = k.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // only the status needs it
+		_, err := metapb.NewClusterClient(conn).ReportServer(ctx, &metapb.ReportServerRequest{Server: uint64(server), Reason: "slow", SkippedNanos: int64(d)})
+		return err
+	})
+}
+
 // Refresh requests the map.
 func (k *Link) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
