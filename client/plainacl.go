@@ -2,36 +2,18 @@ package client
 
 import (
 	"context"
-	"encoding/binary"
 
 	"dfs"
+	"dfs/internal/access"
 )
 
 // This file sets an access ACL that says no more than a mode. cp -a and cp -p set the mode of each copy in this way, so a
 // request for each would take most of their time.
 
-// modeOfACL returns the permission bits of an ACL that has only the entries of the owner, the group and others.
-func modeOfACL(value []byte) (mode uint32, ok bool) {
-	const version, header, entry = 2, 4, 8
-	tags := [...]uint16{0x01, 0x04, 0x20}
-	if len(value) != header+len(tags)*entry || binary.LittleEndian.Uint32(value) != version {
-		return 0, false
-	}
-	for i, tag := range tags {
-		e := value[header+i*entry:]
-		perm := binary.LittleEndian.Uint16(e[2:])
-		if binary.LittleEndian.Uint16(e) != tag || perm > 7 {
-			return 0, false
-		}
-		mode = mode<<3 | uint32(perm)
-	}
-	return mode, true
-}
-
 // setPlainACL sets such an ACL as a chmod in memory, and reports whether it could. The leader gets an inode that has an ACL
 // to drop, or further bits to keep.
 func setPlainACL(ctx context.Context, fs *FS, cred dfs.Cred, ino dfs.Ino, value []byte) bool {
-	mode, ok := modeOfACL(value)
+	mode, ok := access.ModeOfACL(value)
 	if !ok {
 		return false
 	}
