@@ -10,15 +10,6 @@ import (
 	"dfs/proto/metapb"
 )
 
-// within reports whether all bytes of a span lie in stripes, which may be nil.
-func within(s data.Span, stripes *metapb.Stripes) bool {
-	from, to := uint64(s.From), uint64(s.To)
-	if stripes == nil || from < stripes.From || to < from || to > stripes.To {
-		return false
-	}
-	return stripes.Step == 0 || (from-stripes.From)%stripes.Step+to-from <= stripes.Width
-}
-
 // pin is leases.pin for a part of a write, with a stripe lease where that serves. It clears w.GoesOn for a last part.
 //
 // The whole call must lie in the stripes: between two leases another client could see one half of it.
@@ -66,12 +57,12 @@ func (w *WriteOptions) end(part data.Span) int64 {
 func (f *File) beginStripes(ctx context.Context, call data.Span, want *metapb.Stripes) (*lease.Entry, error) {
 	in := f.in
 	n, err := in.pinStripes(ctx, call)
-	if want.To = uint64(call.To); n == nil && err == nil && within(call, want) && f.striping.MayAsk() {
+	if want.To = uint64(call.To); n == nil && err == nil && lease.Within(call, want) && f.striping.MayAsk() {
 		if err = in.fs.link.Announce(ctx); err == nil {
 			n, err = in.fs.acquire(ctx, in, want)
 		}
 	}
-	if n != nil && n.Stripes != nil && (!within(call, n.Stripes) || in.mayBeMapped() || in.hasStores()) { // stores may lie anywhere
+	if n != nil && n.Stripes != nil && (!lease.Within(call, n.Stripes) || in.mayBeMapped() || in.hasStores()) { // stores may lie anywhere
 		in.fs.leases.Unpin(n, nil)
 		return nil, nil
 	}
@@ -83,7 +74,7 @@ func (in *inode) pinStripes(ctx context.Context, s data.Span) (*lease.Entry, err
 	for l := in.fs.leases; ; {
 		l.Mu.Lock()
 		n := l.Entry(in.ino)
-		has := n != nil && n == in.based && within(s, n.Stripes) && (!n.Recalled() || n.Parts != nil)
+		has := n != nil && n == in.based && lease.Within(s, n.Stripes) && (!n.Recalled() || n.Parts != nil)
 		if has && l.Valid() {
 			n.Pins++
 			n.Parts = nil
