@@ -326,7 +326,12 @@ func (fs *FS) flushRecalled(ctx context.Context, ino dfs.Ino) (lost bool) {
 		return false
 	}
 	defer in.release()
+	s := fs.link.Current.Load()
 	err := in.flush(ctx)
+	// The timeout is for programs. The lease stays until the bytes are committed, or the leader ends the session.
+	for errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && fs.link.Current.Load() == s {
+		err = in.flush(ctx)
+	}
 	if err == nil || fs.ctx.Err() != nil {
 		return false
 	}
