@@ -24,7 +24,10 @@ func (fs *FS) pin(ctx context.Context, in *inode) (*lease.Entry, error) {
 	for {
 		l.Mu.Lock()
 		n := l.Entry(in.ino)
-		here := n != nil && n.Mode() == lease.Exclusive && (!n.Recalled() || n.Parts != nil) && l.Valid()
+		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
+		// queue behind clients that wait for this write.
+		keeps := n != nil && n.Writes() && (!l.Valid() || n.Busy > 0 && !n.Recalled()) && fs.link.Revocation() == nil && l.KeepForPart(n)
+		here := !keeps && n != nil && n.Mode() == lease.Exclusive && (!n.Recalled() || n.Parts != nil) && l.Valid()
 		if here && n.Busy > 0 {
 			// The leader is making a change for this client, which needs no recall.
 			err := l.WaitLocked(ctx)
@@ -51,9 +54,6 @@ func (fs *FS) pin(ctx context.Context, in *inode) (*lease.Entry, error) {
 		if n != nil && n.Recalled() {
 			fs.advice.Used(n.Ino)
 		}
-		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
-		// queue behind clients that wait for this write.
-		keeps := n != nil && n.Writes() && !l.Valid() && fs.link.Revocation() == nil && l.KeepForPart(n)
 		l.Mu.Unlock()
 		if !keeps {
 			if n, err := fs.acquire(ctx, in, nil); n != nil || err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/disk"
 	"dfs/internal/receipt"
 )
 
@@ -33,6 +34,12 @@ func TestPartsOfAnAppendKeepTheirOrderOverATakeover(t *testing.T) {
 
 // The bound between two parts is for the kernel. A part that has come may wait much longer for the masters.
 func TestAppendStaysWholeOverALongOutage(t *testing.T) {
+	t.Parallel()
+	t.Run("write-back under the lease", func(t *testing.T) { appendInAnOutage(t, 0) })
+	t.Run("write-back after its end", func(t *testing.T) { appendInAnOutage(t, 4400*time.Millisecond) })
+}
+
+func appendInAnOutage(t *testing.T, after time.Duration) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
 		ino := a.create(dfs.RootIno, "f")
@@ -46,16 +53,39 @@ func TestAppendStaysWholeOverALongOutage(t *testing.T) {
 			return time.Since(began)
 		}
 		part()
+		a.ok("sync", a.fs.Sync(t.Context()))
 		c.Kill("master-1")
 		var wg sync.WaitGroup
 		wg.Go(func() { b.write(other, []byte("b"), 0) })
 		wg.Go(func() { time.Sleep(10 * time.Second); c.Restart("master-1") })
+		time.Sleep(after)
 		for part() < time.Second {
 			time.Sleep(100 * time.Millisecond)
 		}
+		time.Sleep(time.Second) // the other client has found the leader too
 		part()
 		mine.EndWrite()
 		wg.Wait()
 		b.holds(other, append(want, 'b'))
+	})
+}
+
+func TestShortTimeoutReturnsNoLeaseWithUnwrittenBytes(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		hasty, err := client.Dial(t.Context(), c.clientConfig(time.Second))
+		c.ok(err)
+		defer func() { c.ok(hasty.Close()) }()
+		a, b := user{t, "A", hasty}, user{t, "B", c.Client()}
+		ino := b.create(dfs.RootIno, "f")
+		b.ok("sync", b.fs.Sync(t.Context()))
+		mine, other := a.open(ino, oRDWR|oAppend), b.open(ino, oRDWR|oAppend)
+		defer mine.Release()
+		for _, name := range []string{"chunk-1", "chunk-2", "chunk-3"} {
+			time.AfterFunc(3*time.Second, c.Disk(name).Fail(disk.Rule{Op: disk.OpSync, Path: "*", Delay: 2 * time.Second}))
+		}
+		a.write(mine, []byte("a"), 0)
+		b.write(other, []byte("b"), 0)
+		time.Sleep(20 * time.Second)
+		b.holds(other, []byte("ab"))
 	})
 }

@@ -36,6 +36,17 @@ func (l *Table) KeepForPart(n *Entry) bool {
 	return n.Parts != nil
 }
 
+// EndParts notes a program's change of some inodes, which the kernel allows only after their writes have ended.
+func (l *Table) EndParts(inos []dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for _, ino := range inos {
+		if n := l.inodes[ino]; n != nil {
+			n.Parts = nil
+		}
+	}
+}
+
 // Unpin ends pin. With more, the client keeps the lease until the next pin, or until no more
 // parts come.
 func (l *Table) Unpin(n *Entry, more *MoreParts) {

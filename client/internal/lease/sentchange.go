@@ -52,9 +52,6 @@ func (l *Table) Begin(inos []dfs.Ino) SentChange {
 		l.busy[ino]++
 		if n := l.inodes[ino]; n != nil {
 			n.Busy = l.busy[ino]
-			if n.Stripes == nil { // else this may be a commit
-				n.Parts = nil // the kernel allows no other change of a file during a write
-			}
 		}
 	}
 	return SentChange{at: l.clock.next(), Inos: inos}
