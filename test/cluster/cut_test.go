@@ -42,6 +42,9 @@ func (c *Cluster) cuttable(t *testing.T, name string) (user, *Wire) {
 		w.mend()
 		_ = fs.Close()
 	})
+	for end := time.Now().Add(healthyTimeout); fs.Silent() && time.Now().Before(end); { // earlier calls would get no leases to work under
+		time.Sleep(time.Millisecond)
+	}
 	return user{t, name, fs}, w
 }
 
