@@ -333,6 +333,7 @@ func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 		k, err := storageOf(c.jobs.group.Node().LocalRead, job.Ino, job.Layout)
 		return k.other, err
 	}
+	linked := map[dfs.Ino]bool{}
 	for places := job.Places; ; {
 		p, err := nextPart(c.jobs.group.Node().LocalRead, places)
 		if err != nil || p == nil {
@@ -343,7 +344,12 @@ func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 			if err != nil {
 				return 0, err
 			}
-			total += k.other
+			if !linked[m.ino] {
+				total += k.other
+			}
+			if k.links > 1 && k.other > 0 {
+				linked[m.ino] = true
+			}
 		}
 		if places = p.rest; ctx.Err() != nil {
 			return 0, ctx.Err()
@@ -351,12 +357,23 @@ func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 	}
 }
 
-// convert converts files, several at a time.
+// convert converts files, several at a time. The names of one file take turns, or each would copy its bytes.
 func (c *conversion) convert(ctx context.Context, files []member) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(convertAtOnce)
+	names := map[dfs.Ino][]member{}
 	for _, f := range files {
-		g.Go(func() error { return c.file(ctx, f.ino, f.layout) })
+		names[f.ino] = append(names[f.ino], f)
+	}
+	for _, f := range files {
+		list := names[f.ino]
+		delete(names, f.ino)
+		g.Go(func() (err error) {
+			for i := 0; i < len(list) && err == nil; i++ {
+				err = c.file(ctx, f.ino, list[i].layout)
+			}
+			return err
+		})
 	}
 	return g.Wait()
 }

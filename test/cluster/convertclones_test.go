@@ -55,3 +55,18 @@ func TestScratchCloneTakesNoCopyFromTheSnapshotOfItsSource(t *testing.T) {
 		})
 	})
 }
+
+func TestFileWithManyNamesIsConvertedOnce(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u, data := user{t, "A", c.Client()}, content(1, 100000)
+		dir := u.mkdir(dfs.RootIno, "d")
+		u.writeFile("/d/f", data)
+		for i := range 8 {
+			u.link(u.find(dir, "f"), dir, fmt.Sprint(i))
+		}
+		ec, _ := dfs.EC(2, 1)
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, dir, ec))
+		is(u, "the moved bytes", c.jobIs(c.startJob("/d"), "done").Done, uint64(len(data)))
+		u.reads("/d/f", data)
+	})
+}
