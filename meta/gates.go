@@ -63,6 +63,25 @@ func (v View) Latest(folder dfs.Ino) (Version, error) {
 	return Version{in, v}, err
 }
 
+// RestrictedSince reports whether the last version of an old folder, or an heir, may keep out a user whom it admitted.
+func (v View) RestrictedSince(then View, folder dfs.Ino) (bool, error) {
+	old, oldErr := then.InodeRow(folder)
+	last, err := v.Latest(folder)
+	if old == nil || last.Inode == nil {
+		return false, cmp.Or(oldErr, err)
+	}
+	var heirs []Version
+	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
+		heirs, err = v.heirsOf(old)
+	}
+	for _, later := range append(heirs, last) {
+		if closed, err := (Version{old, then}).closes(later); closed || err != nil {
+			return closed, err
+		}
+	}
+	return false, err
+}
+
 // Ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
 func (f Version) Ancestors(top dfs.Ino, read func(dfs.Ino) (Version, error)) (list []Version, err error) {
 	for f.Ino != top && f.Ino != dfs.RootIno && !slices.ContainsFunc(list, func(a Version) bool { return a.Ino == f.Parent }) {

@@ -306,6 +306,8 @@ func (p *planner) add(d Difference, same bool) error {
 	if d.folders() {
 		if d.Old.Mode&^d.New.Mode&0o055 != 0 {
 			p.note("%s gets the wider mode %04o back, which also opens it in later snapshots", name, d.Old.Mode&0o7777)
+		} else if err := p.noteReopened(d.Old, d.New, same, name); err != nil {
+			return err
 		}
 		if d.Old.Layout != d.New.Layout && p.level < meta.TrustLevel {
 			p.policies++
@@ -361,10 +363,31 @@ func (p *planner) areaAfter(name string, today dfs.Ino) dfs.Ino {
 	return today
 }
 
+// noteReopened notes a folder whose later restriction the restore undoes, even if it has been moved or removed since.
+// now is the folder at its path, or nil.
+func (p *planner) noteReopened(old, now *dfs.Attr, same bool, name string) error {
+	if now != nil && same {
+		if now.Ino == old.Ino {
+			return nil
+		}
+		if in, err := p.now.ExistingInode(now.Ino); err != nil || in.Descent.Source == old.Ino { // it is restored already
+			return err
+		}
+	}
+	closed, err := p.now.RestrictedSince(p.then, old.Ino)
+	if closed {
+		p.note("%s was restricted or given away after the snapshot, and gets its old permissions back (mode %04o): check who may enter it", name, old.Mode&meta.ModePerm)
+	}
+	return err
+}
+
 // lostBy notes what a folder lacks that comes back as a new inode.
 func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	if !old.IsDir() {
 		return nil
+	}
+	if err := p.noteReopened(old, nil, false, name); err != nil {
+		return err
 	}
 	if p.level >= meta.TrustLevel {
 		r, err := p.now.RulesOf(old.Ino)
@@ -379,7 +402,7 @@ func (p *planner) lostBy(old *dfs.Attr, name string) error {
 		}
 	}
 	if old.Area == old.Ino {
-		p.note("%s comes back without its quota and its own schedule, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
+		p.note("%s comes back without its quota and its own schedule, if it had any, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
 	}
 	if p.rules&dfs.RuleTrash == 0 {
 		return nil
