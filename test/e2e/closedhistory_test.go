@@ -30,6 +30,9 @@ func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 		h.run(1002, step[1])
 	}
 	h.run(0, "dfs snapshot restore p --at s --dry-run 2>&1 | grep 'restored gets the wider mode'")
+	const reopens = "; dfs snapshot restore p --at s --dry-run 2>&1 | grep 'p/restored.* was restricted'"
+	h.run(0, "mv p/restored p/aside"+reopens, "mkdir p/restored"+reopens, "rmdir p/restored; mv p/aside p/restored",
+		"mkdir gone; dfs snapshot create t; chmod 700 gone; rmdir gone; dfs snapshot restore gone --at t --dry-run 2>&1 | grep 'was restricted'")
 	h.do(t, "check")
 }
 
@@ -184,13 +187,18 @@ func TestTrashRestoreTakesAllVersionsOfAFolder(t *testing.T) {
 
 	m := h.mount(t)
 	h.run(0, "deep=$(printf 'd/%.0s' $(seq 30)); mkdir -p $deep; rm -r d; dfs trash restore "+m.dir+"/d; test -d $deep")
-	if n := m.requests(t, "lookup"); n > 3000 {
+	if n := m.requests(t, "lookup"); n > 700 {
 		t.Errorf("%d lookups restore 30 nested folders", n)
 	}
+	const back = "dfs trash restore long; test $(find long | wc -l) = 19"
+	h.run(0, "mkdir -p long/$(printf '%0250d/' $(seq 18)); rm -r long; "+back, "rm -r long; mkdir long; "+back,
+		"dfs trash empty --yes; test ! -e .dfs-trash/long")
 }
 
 func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {
 	newHistory(t).run(0, "mkdir d; for db in hot spent; do echo x | tee d/$db-journal d/$db; done; touch -d '1 hour ago' d/hot; rm d/*-journal; rm -r d",
-		"dfs trash restore d 2>said; grep 'look like.*spent-journal' said; test ! -e d/spent-journal; cat d/spent d/hot d/hot-journal",
+		failsWith("dfs trash restore d", "may have finished.*spent-journal")+"test ! -e d/spent-journal; cat d/spent d/hot d/hot-journal",
+		"mkdir w; echo 1 | tee w/a w/b w/a-wal w/b-wal; rm w/*-wal; echo 2 | tee w/a-wal w/b-wal; rm w/a w/b-wal; rm -r w; dfs trash restore w; grep 2 w/a-wal; grep 2 w/b-wal",
+		"mkdir x; echo 1 >x/db.wal; rm x/db.wal; echo 2 >x/db.wal; rm -r x; dfs trash restore x || dfs trash restore x/db.wal; grep 2 x/db.wal",
 		"mkdir e; echo 1 | tee e/f e/f.lock; rm e/*; echo 2 | tee e/f e/f.lock; rm -r e; dfs trash restore e; grep 2 e/f")
 }

@@ -25,15 +25,24 @@ var ErrNotByMount = errors.New("the mount cannot ask the masters")
 // Ask asks the masters about a path on a mount, through the mount and with the rights of this user. So it needs neither
 // a certificate nor an address. The user must be able to read the file.
 func (g *Env) Ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
+	return g.AskVia(ctx, path, path, question, answer)
+}
+
+// AskVia is Ask by another way to the file. If that differs from path, path must be absolute and without symlinks.
+func (g *Env) AskVia(ctx context.Context, path, way string, question *adminpb.Question, answer proto.Message) error {
+	find := MountOf
+	if way != path {
+		find = func(path string) (mountinfo.Mount, error) { return MountAt(path, path) }
+	}
 	b, err := proto.Marshal(question)
 	if err != nil {
 		return err
 	}
 	name := dfs.XattrAsk + base64.RawURLEncoding.EncodeToString(b)
-	value, err := OnMount(ctx, g, path, func() ([]byte, error) {
+	value, err := onMount(ctx, g, path, find, func() ([]byte, error) {
 		buf := make([]byte, dfs.XattrMax)
 		for {
-			n, err := unix.Lgetxattr(path, name, buf)
+			n, err := unix.Lgetxattr(way, name, buf)
 			if !errors.Is(err, unix.EINTR) {
 				return buf[:max(n, 0)], err
 			}
@@ -54,7 +63,11 @@ func (g *Env) Ask(ctx context.Context, path string, question *adminpb.Question, 
 
 // OnMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
 // The masters of this command must be those of the mount from then on.
-func OnMount[T any](ctx context.Context, g *Env, path string, call func() (T, error)) (result T, err error) {
+func OnMount[T any](ctx context.Context, g *Env, path string, call func() (T, error)) (T, error) {
+	return onMount(ctx, g, path, MountOf, call)
+}
+
+func onMount[T any](ctx context.Context, g *Env, path string, find func(string) (mountinfo.Mount, error), call func() (T, error)) (result T, err error) {
 	type ended struct {
 		mount  mountinfo.Mount
 		result T
@@ -63,7 +76,7 @@ func OnMount[T any](ctx context.Context, g *Env, path string, call func() (T, er
 	done := make(chan ended, 1)
 	go func() {
 		var e ended
-		if e.mount, e.err = MountOf(path); e.err == nil {
+		if e.mount, e.err = find(path); e.err == nil {
 			e.result, e.err = call()
 		}
 		done <- e

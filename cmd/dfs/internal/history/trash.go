@@ -94,8 +94,8 @@ func newTrashSet(g *verbs) *cobra.Command {
 }
 
 // eachFolder calls fn for a folder and those below it that the user may read. It lists each after fn.
-func (gaps *trashGaps) eachFolder(ctx context.Context, top string, fn func(folder string) error) error {
-	return filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+func (gaps *trashGaps) eachFolder(ctx context.Context, paths anchors, top string, fn func(folder string) error) error {
+	return fs.WalkDir(paths, top, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			err = fn(path)
 		}
@@ -128,7 +128,7 @@ func (g *verbs) existingFolder(ctx context.Context, args []string) (string, erro
 func (g *verbs) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (first *adminpb.TrashReply, _ error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
-		if err := g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
+		if err := g.askDeep(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
 			return nil, command.ByMount(folder, err)
 		}
 		for _, e := range append(reply.Entries, reply.Unseen...) {
@@ -166,8 +166,8 @@ func (g *verbs) listTrash(ctx context.Context, v *trashView, folder, shown strin
 // fetchTrash lists the trash of a folder. With deep it has the whole tree.
 func (g *verbs) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
 	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
-	err := v.gaps.eachFolder(ctx, top, func(folder string) error {
-		rule, err := g.listTrash(ctx, v, folder, command.TrashIn(folder), deep)
+	err := v.gaps.eachFolder(ctx, g.paths, top, func(folder string) error {
+		rule, err := g.listTrash(ctx, v, folder, g.paths.trashIn(folder), deep)
 		if folder == top {
 			v.Keep, v.All = rule.GetKeepSeconds(), rule.GetAll()
 		}
@@ -187,6 +187,7 @@ func newTrashList(g *verbs) *cobra.Command {
 		Short: "List the removed files of a folder",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			defer g.paths.close()
 			folder, err := g.existingFolder(cmd.Context(), args)
 			if err != nil {
 				return err
@@ -229,6 +230,7 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 		Short: "Free the removed files of a folder and of all below it",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			defer g.paths.close()
 			folder, err := g.existingFolder(cmd.Context(), args)
 			if err != nil {
 				return err
@@ -243,7 +245,7 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 			}
 			freed := 0
 			for _, e := range slices.Backward(v.Entries) { // older versions and what folders contain go first
-				if rerr := cmp.Or(cmd.Context().Err(), removeTrashed(e.Path)); rerr == nil {
+				if rerr := cmp.Or(cmd.Context().Err(), removeTrashed(g.paths.near(e.Path))); rerr == nil {
 					freed++
 				} else if err = rerr; cmd.Context().Err() != nil {
 					break

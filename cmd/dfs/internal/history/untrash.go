@@ -21,7 +21,6 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
-	"dfs/internal/machine"
 	"dfs/meta/leftout"
 	"dfs/proto/adminpb"
 )
@@ -45,7 +44,7 @@ func newTrashRestore(g *verbs) *cobra.Command {
 name that it had. For a folder that exists, the command undoes the last removal below it.
 
 A removal is the names that one user has removed without a pause of 2 seconds, or of
-10 within a removed folder. Older names stay in the trash, and so do journals and locks.
+10 within a removed folder. Older names stay in the trash, and so do spent journals and locks.
 
 The command overwrites nothing. If a part of the removal cannot come back, it restores the
 rest, names that part, and fails.`,
@@ -53,6 +52,7 @@ rest, names that part, and fails.`,
   dfs trash restore /mnt/dfs/site --since 10m --dry-run`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			defer g.paths.close()
 			ctx := cmd.Context()
 			u.wide = u.all || since != ""
 			if err := u.plan(ctx, args[0], since); err != nil {
@@ -125,6 +125,7 @@ type removed struct {
 	name      string // that it had
 	at        time.Time
 	temporary bool // a program has made and removed it for its own use
+	doubtful  bool // temporary is a guess, and the file may have data that a database needs
 	inTree    bool // its folder was removed too
 	chosen    bool
 	obstacle  obstacle // it cannot come back
@@ -156,7 +157,7 @@ func (u *untrashing) entries(ctx context.Context, folder, name string) (list []*
 // A removed folder that has been made again gets a step of its own.
 func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*removed, error) {
 	list, err := u.entries(ctx, cmp.Or(from, folder), "")
-	newest, older, trash := map[string]*removed{}, map[string][]*removed{}, cmp.Or(from, command.TrashIn(folder))
+	newest, older, trash := map[string]*removed{}, map[string][]*removed{}, cmp.Or(from, u.g.paths.trashIn(folder))
 	var unseen []*removed
 	for _, e := range list {
 		if later := newest[e.name]; e.name == "" {
@@ -166,7 +167,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 		} else if e.isDir() && u.wide {
 			older[e.name] = append(older[e.name], e)
 		} else if born := time.Unix(0, later.BornNanos); later.mayBeTemporary() && born.After(e.at) && later.at.Sub(born) < removalGap {
-			later.temporary = true // it comes and goes
+			later.temporary, later.doubtful = true, later.Size > 0 && journalName.MatchString(e.name) // it comes and goes
 		}
 	}
 	list = unseen
@@ -174,7 +175,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 		e, path := newest[name], filepath.Join(folder, name)
 		entry := filepath.Join(trash, string(e.Name))
 		var now unix.Statx_t
-		if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &now) == nil {
+		if unix.Statx(unix.AT_FDCWD, u.g.paths.near(path), unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &now) == nil {
 			// A file that is older than the removal has replaced the entry, as when an editor saves. That is no loss.
 			replaced := from == "" && now.Mask&unix.STATX_BTIME != 0 && !time.Unix(now.Btime.Sec, int64(now.Btime.Nsec)).After(e.at)
 			isDir, folders := now.Mode&unix.S_IFMT == unix.S_IFDIR, older[name]
@@ -193,7 +194,8 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			}
 			continue
 		}
-		e.temporary, u.more = e.temporary || isSpentJournal(e, folder, trash, newest), u.more || len(older[name]) > 0
+		u.judgeJournal(e, folder, trash, newest)
+		u.more = u.more || len(older[name]) > 0
 		if list = append(list, e); e.isDir() && err == nil {
 			err = u.fill(ctx, e, path, entry)
 		}
@@ -248,12 +250,12 @@ func (u *untrashing) find(ctx context.Context, folder string, names []string) (s
 	s.folder = folder
 	for top, all := folder, names; ; top, all = filepath.Dir(top), append([]string{filepath.Base(top)}, all...) {
 		if len(all) > 0 {
-			found, err := u.search(ctx, top, command.TrashIn(top), all)
+			found, err := u.search(ctx, top, u.g.paths.trashIn(top), all)
 			if err != nil {
 				return s, nil, "", err
 			}
 			if isNewer(found, best) {
-				best, entry, s.from = found, command.TrashIn(top), ""
+				best, entry, s.from = found, u.g.paths.trashIn(top), ""
 				for i, e := range found {
 					if entry = filepath.Join(entry, string(e.Name)); i < len(all)-len(names) {
 						s.from = entry
@@ -295,8 +297,8 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 		return err
 	}
 	names := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
-	if len(names) > 0 && machine.Exists(filepath.Join(folder, names[0])) {
-		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), command.TrashIn(folder))
+	if len(names) > 0 && u.g.paths.exists(filepath.Join(folder, names[0])) {
+		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), u.g.paths.trashIn(folder))
 	}
 	s, last, entry, err := u.find(ctx, folder, names)
 	if !u.wide && last != nil && s.from == "" && rest != "" { // a job above the folder has only older versions
@@ -323,7 +325,7 @@ func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
 
 // planBelow lists the missing names below a folder that exists. earlier is a removed one of its path, or nil.
 func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (err error) {
-	err = u.gaps.eachFolder(ctx, s.folder, func(folder string) error {
+	err = u.gaps.eachFolder(ctx, u.g.paths, s.folder, func(folder string) error {
 		list, err := u.missing(ctx, folder, "")
 		if len(list) > 0 {
 			u.steps = append(u.steps, step{folder: folder, entries: list})
@@ -375,7 +377,7 @@ func (u *untrashing) since(ctx context.Context, folder, text string) (time.Time,
 // staleText warns that a later version of a file may have been too young for the trash.
 func (u *untrashing) staleText(ctx context.Context, folder, entry string, e *removed) string {
 	reply := &adminpb.TrashReply{}
-	err := u.g.Ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}}, reply)
+	err := u.g.askDeep(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}}, reply)
 	dir, dirErr := os.Stat(folder)
 	file, fileErr := os.Lstat(entry)
 	if cmp.Or(err, dirErr, fileErr) != nil || reply.Rule.GetAll() || !dir.ModTime().After(e.at) {
@@ -416,6 +418,9 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 	for _, e := range list {
 		switch {
 		case e.temporary && !u.all:
+			if e.doubtful && (u.wide && !e.at.Before(since) || !u.wide && last != nil && e.goesWith(last)) {
+				e.chosen, e.obstacle = true, inDoubt
+			}
 		case u.all || !since.IsZero():
 			e.chosen = !e.at.Before(since)
 		case last == nil || e.goesWith(last):
@@ -499,14 +504,14 @@ func (u *untrashing) put(ctx context.Context, s step) (err error) {
 		next := step{folder: filepath.Join(s.folder, e.name), entries: e.below}
 		if err = cmp.Or(err, ctx.Err()); err == nil && s.from != "" {
 			next.from = filepath.Join(s.from, string(e.Name))
-			if err = moveOut(next.from, next.folder); err == nil {
+			if err = moveOut(u.g.paths.near(next.from), u.g.paths.also(next.folder)); err == nil {
 				u.sum.Restored++
 			}
 		}
-		if err == nil && u.sum.Refused > 0 && !machine.Exists(next.folder) {
+		if err == nil && u.sum.Refused > 0 && !u.g.paths.exists(next.folder) {
 			u.leave(notPut, next.folder)
 		}
-		if err == nil && len(e.below) > 0 && machine.Exists(next.folder) {
+		if err == nil && len(e.below) > 0 && u.g.paths.exists(next.folder) {
 			err = u.put(ctx, next)
 		}
 	}
@@ -521,10 +526,10 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 			req.Inodes = append(req.Inodes, e.Ino)
 		}
 		if list[0].Ino == 0 { // the masters are of an older version
-			req.Inodes, path, n = nil, filepath.Join(command.TrashIn(folder), string(list[0].Name)), 1
+			req.Inodes, path, n = nil, filepath.Join(u.g.paths.trashIn(folder), string(list[0].Name)), 1
 		}
 		reply := &adminpb.UntrashReply{}
-		if err := u.g.Ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
+		if err := u.g.askDeep(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
 			return command.ByMount(path, err)
 		}
 		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)

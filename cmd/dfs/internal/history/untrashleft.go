@@ -19,6 +19,7 @@ type obstacle string
 const (
 	nameTaken obstacle = "not restored, because the names are taken: %v. Rename what has them, and restore each by its path"
 	ofOthers  obstacle = "not restored: files or folders of other users in %v. Their owners, whoever removed them, or root can restore them"
+	inDoubt   obstacle = "not restored, because a database may have finished with these journals: %v. If it was writing or had crashed when they were removed, restore each by its path before you open it"
 	notPut    obstacle = "not restored: %v"
 )
 

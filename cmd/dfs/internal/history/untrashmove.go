@@ -20,17 +20,17 @@ import (
 // This file takes entries of a removed folder into the folder that has its path today.
 
 // checkReaders refuses a step whose folder admits somebody whom the removed one kept out. top is the mountpoint.
-func (s step) checkReaders(top string) error {
+func (s step) checkReaders(paths anchors, top string) error {
 	if s.from == "" {
 		return nil
 	}
-	then, thenErr := gatesUp(s.from, top)
-	now, nowErr := gatesUp(s.folder, top)
+	then, thenErr := gatesUp(paths, s.from, top)
+	now, nowErr := gatesUp(paths, s.folder, top)
 	for _, e := range s.entries {
 		if !e.chosen {
 			continue
 		}
-		target, err := gateAt(filepath.Join(s.from, string(e.Name)))
+		target, err := gateAt(paths.near(filepath.Join(s.from, string(e.Name))))
 		if err = cmp.Or(err, thenErr, nowErr); err != nil {
 			return err
 		}
@@ -42,12 +42,12 @@ func (s step) checkReaders(top string) error {
 }
 
 // gatesUp lists the permissions from top to a folder, which may be in the trash.
-func gatesUp(folder, top string) (list []access.Gate, err error) {
+func gatesUp(paths anchors, folder, top string) (list []access.Gate, err error) {
 	for ; ; folder = filepath.Dir(folder) {
 		if filepath.Base(folder) == dfs.TrashLongName && folder != top { // it has the permissions of its folder
 			continue
 		}
-		g, err := gateAt(folder)
+		g, err := gateAt(paths.near(folder))
 		if list = append(list, g); err != nil || folder == top || folder == filepath.Dir(folder) {
 			slices.Reverse(list)
 			return list, err

@@ -2,12 +2,10 @@ package history
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-
-	"dfs/internal/machine"
+	"time"
 )
 
 // A folder may have been removed many times, as S3 does with each last object. Only its newest version comes back itself.
@@ -16,7 +14,7 @@ import (
 // checkReaders refuses a plan that gives files to new readers.
 func (u *untrashing) checkReaders() (err error) {
 	for i := 0; err == nil && i < len(u.steps) && !u.newReaders; i++ {
-		err = u.steps[i].checkReaders(u.g.Mount.Point)
+		err = u.steps[i].checkReaders(u.g.paths, u.g.Mount.Point)
 	}
 	return err
 }
@@ -31,6 +29,7 @@ func (u *untrashing) putAll(ctx context.Context, path, since string) (err error)
 		if err != nil || !u.more || u.sum.Restored == before {
 			return err
 		}
+		u.g.paths.close() // names in the trash now lead to older versions
 		u.steps, u.names, u.earlier, u.more, u.again = nil, nil, nil, false, true
 		if err = u.plan(ctx, path, since); err == nil {
 			err = u.checkReaders()
@@ -38,24 +37,32 @@ func (u *untrashing) putAll(ctx context.Context, path, since string) (err error)
 	}
 }
 
-// isSpentJournal reports whether SQLite had finished with a file, and would now apply it to a database that has gone on.
-// newest has the entries beside it in the folder trash.
-func isSpentJournal(e *removed, folder, trash string, newest map[string]*removed) bool {
-	for _, end := range []string{"-journal", "-wal", "-shm"} {
-		name, is := strings.CutSuffix(e.name, end)
-		if is && machine.Exists(filepath.Join(folder, name)) {
-			return true
-		}
-		if db := newest[name]; is && db != nil && db.at.After(e.at) {
-			spent := e.at
-			if end == "-journal" { // a commit writes the database, and then removes this file
-				spent = spent.Add(-treeGap)
-			}
-			info, err := os.Lstat(filepath.Join(trash, string(db.Name)))
-			return err == nil && info.ModTime().After(spent)
-		}
+// judgeJournal marks a file as temporary if SQLite had finished with it, and would now apply it to a database that has gone
+// on. The database overrules a guess from the journal's short life. newest has the entries beside it in the folder trash.
+func (u *untrashing) judgeJournal(e *removed, folder, trash string, newest map[string]*removed) {
+	name := journalName.ReplaceAllString(e.name, "")
+	if !strings.HasPrefix(e.name, name+"-") {
+		return
 	}
-	return false
+	if u.g.paths.exists(filepath.Join(folder, name)) {
+		e.temporary, e.doubtful = true, false
+		return
+	}
+	db := newest[name]
+	if db == nil {
+		return
+	}
+	info, err := u.g.paths.Stat(filepath.Join(trash, string(db.Name)))
+	switch outlived := db.at.Sub(e.at); {
+	case err != nil:
+	case outlived > 0 && info.ModTime().After(e.at):
+		e.temporary, e.doubtful = true, false
+	case outlived > 0 && e.name == name+"-journal" && info.ModTime().After(e.at.Add(-treeGap)):
+		// A commit writes the database, and then removes this file. So does rm in the middle of a commit.
+		e.temporary, e.doubtful = true, outlived < treeGap
+	case time.Unix(0, e.BornNanos).Before(db.at) && time.Unix(0, db.BornNanos).Before(e.at):
+		e.temporary = false
+	}
 }
 
 var (
