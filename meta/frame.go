@@ -60,7 +60,7 @@ func (v View) aboveTop(steps uint32, today View) (Version, error) {
 	if err != nil || last.Inode == nil || last.Rows.SnapshotNumber != 0 && last.Rows.SnapshotNumber < v.SnapshotNumber {
 		return f, err
 	}
-	closed, err := f.closes(last)
+	closed, err := f.Closes(last)
 	if closed {
 		f = last
 	}

@@ -42,8 +42,8 @@ func (f Version) lost(later Version) (uint32, error) {
 	return f.Mode & 0o777 &^ later.Mode, nil
 }
 
-// closes reports whether a later version keeps a user from entering or listing f.
-func (f Version) closes(later Version) (bool, error) {
+// Closes reports whether a later version keeps a user from entering or listing f.
+func (f Version) Closes(later Version) (bool, error) {
 	lost, err := f.lost(later)
 	return lost&0o555 != 0 && !later.open(MayRead|MayExec), err
 }
@@ -61,25 +61,6 @@ func (v View) Latest(folder dfs.Ino) (Version, error) {
 		in, err = v.InodeRow(folder)
 	}
 	return Version{in, v}, err
-}
-
-// RestrictedSince reports whether the last version of an old folder, or an heir, may keep out a user whom it admitted.
-func (v View) RestrictedSince(then View, folder dfs.Ino) (bool, error) {
-	old, oldErr := then.InodeRow(folder)
-	last, err := v.Latest(folder)
-	if old == nil || last.Inode == nil {
-		return false, cmp.Or(oldErr, err)
-	}
-	var heirs []Version
-	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
-		heirs, err = v.heirsOf(old)
-	}
-	for _, later := range append(heirs, last) {
-		if closed, err := (Version{old, then}).closes(later); closed || err != nil {
-			return closed, err
-		}
-	}
-	return false, err
 }
 
 // Ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
@@ -182,7 +163,7 @@ func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
 		guarded := barred
 		for _, f := range g.later {
 			lost, lostErr := g.then.lost(f)
-			closed, closedErr := g.then.closes(f)
+			closed, closedErr := g.then.Closes(f)
 			a.Mode, guarded, err = a.Mode&^lost, guarded || closed, cmp.Or(err, lostErr, closedErr)
 		}
 		if err != nil {

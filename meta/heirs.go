@@ -36,9 +36,9 @@ func (tx *tx) dropHeir(in *row.Inode) error {
 	return tx.t.Delete(in.HeirKey())
 }
 
-// heirsOf lists the later folders of a family that are not freed. Numbers of inodes rise with each restore.
+// HeirsOf lists the later folders of a family that are not freed. Numbers of inodes rise with each restore.
 // A mount has taken its numbers in advance, so the copies of mv go by their births.
-func (v View) heirsOf(folder *row.Inode) (heirs []Version, err error) {
+func (v View) HeirsOf(folder *row.Inode) (heirs []Version, err error) {
 	family := uint64(folder.Family())
 	err = v.Rows.Scan(row.AreaKey(row.TableHeir, family), row.AreaKey(row.TableHeir, family+1), func(k, _ []byte) (bool, error) {
 		in, err := v.InodeRow(dfs.Ino(row.Number(k, 2)))
@@ -53,7 +53,7 @@ func (v View) heirsOf(folder *row.Inode) (heirs []Version, err error) {
 // addHeirs adds the heirs of a removed folder to its gates, and the folders that they have moved into. above has the folders
 // above the old one.
 func (g *gates) addHeirs(today View, top dfs.Ino, above []Version) error {
-	heirs, err := today.heirsOf(g.then.Inode)
+	heirs, err := today.HeirsOf(g.then.Inode)
 	for _, heir := range heirs {
 		place, placeErr := heir.Ancestors(top, today.Latest)
 		g.aside = append(g.aside, slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(above) })...)

@@ -22,7 +22,7 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 	}
 	closed := false
 	err = v.eachVersion(in, func(old Version) (more bool, err error) {
-		if closed, err = old.closes(Version{in, v}); IsVerdict(err) { // the sweep has freed its ACL
+		if closed, err = old.Closes(Version{in, v}); IsVerdict(err) { // the sweep has freed its ACL
 			err = nil
 		}
 		return !closed, err

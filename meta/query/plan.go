@@ -374,11 +374,30 @@ func (p *planner) noteReopened(old, now *dfs.Attr, same bool, name string) error
 			return err
 		}
 	}
-	closed, err := p.now.RestrictedSince(p.then, old.Ino)
+	closed, err := restrictedSince(p.now, p.then, old.Ino)
 	if closed {
 		p.note("%s was restricted or given away after the snapshot, and gets its old permissions back (mode %04o): check who may enter it", name, old.Mode&meta.ModePerm)
 	}
 	return err
+}
+
+// restrictedSince reports whether the last version of an old folder, or an heir, may keep out a user whom it admitted.
+func restrictedSince(v, then meta.View, folder dfs.Ino) (bool, error) {
+	old, oldErr := then.InodeRow(folder)
+	last, err := v.Latest(folder)
+	if old == nil || last.Inode == nil {
+		return false, cmp.Or(oldErr, err)
+	}
+	var heirs []meta.Version
+	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
+		heirs, err = v.HeirsOf(old)
+	}
+	for _, later := range append(heirs, last) {
+		if closed, err := (meta.Version{Inode: old, Rows: then}).Closes(later); closed || err != nil {
+			return closed, err
+		}
+	}
+	return false, err
 }
 
 // lostBy notes what a folder lacks that comes back as a new inode.
