@@ -44,7 +44,7 @@ func (f *File) CopyRange(ctx context.Context, off int64, to *File, toOff, n int6
 	if in.file.Unmark(); in.mapped(false) {
 		in.fs.kernel.Disown(in.ino) // the kernel drops the old pages only after the reply
 	}
-	ctx = queue.WithGuard(ctx, func() error { return cmp.Or(f.checkLocks(), to.checkLocks()) })
+	ctx = queue.WithGuard(ctx, func() error { return cmp.Or(f.checkOwnLocks(), to.checkLocks()) })
 	reply, _, err := in.fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(to.cred), Op: &metapb.Mutation_CopyRange{CopyRange: &metapb.CopyRange{
 		From: uint64(f.in.ino), FromOff: uint64(off), To: uint64(in.ino), ToOff: uint64(toOff), Len: uint64(n),
 	}}}, unlessHidden(f.in.ino), in.ino)

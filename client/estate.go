@@ -15,6 +15,7 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/estate"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/locks"
 	"dfs/client/journal"
 	"dfs/internal/receipt"
 	"dfs/internal/wait"
@@ -190,15 +191,16 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 	for i := range opens {
 		o, flags := &opens[i], uint64(0)
 		if f := e.left.Files[o.Ino]; f != nil {
-			flags = f.Flags
+			flags = f.Flags | locks.KindFlags(f.Held...)
 		}
 		if e.left.Whole {
 			bytes := flags&(journal.FileLostBytes|journal.FileStores) != 0
 			o.Locked = o.Locked && flags&journal.FileLostLocks != 0
 			o.Lost, o.Synced = bytes || o.Locked, !bytes
 		}
-		told[o.Ino] = true
-		files[i].fence(o.Locked)
+		if told[o.Ino] = true; o.Locked {
+			files[i].fence(flags)
+		}
 	}
 	// A database may write through one descriptor, and open another one for fsync.
 	for ino, f := range e.left.Files {

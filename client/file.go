@@ -33,11 +33,12 @@ type File struct {
 	cred     dfs.Cred
 	released atomic.Bool
 	noAtime  atomic.Bool
-	fenced   atomic.Bool               // it has lost locks of an earlier process, whose owners and bytes are unknown
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
 	striping predict.Striping          // in.writing guards it
 	callEnd  int64                     // of the call that has begun under a stripe lease; 0: none has
 	appended int64                     // where the last append through it ended; in.writing guards it
+
+	lockLosses uint64 // locks.Lost.Losses at its open or its last lock; in.mu guards it
 
 	mu              sync.Mutex
 	ahead           predict.ReadAhead
@@ -53,10 +54,10 @@ func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 // NewFile returns a File that openedLocked has counted.
 func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
-	seq, version := in.data.ErrSeq, in.attr.Change
+	seq, version, losses := in.data.ErrSeq, in.attr.Change, in.lostLocks.Losses
 	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
-	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq, lockLosses: losses}
 	f.SetNoAtime(flags&flagNoAtime != 0)
 	return f
 }
@@ -107,7 +108,6 @@ func (f *File) Release() {
 	if f.flags&flagAccess != flagRead {
 		f.EndWrite()
 	}
-	f.fence(false)
 	f.unlockFile()
 	f.in.closed(f.flags)
 	f.in.release()

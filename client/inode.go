@@ -10,6 +10,7 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/locks"
 	"dfs/client/internal/predict"
 	"dfs/client/journal"
 )
@@ -48,10 +49,9 @@ type inode struct {
 	overwritten data.Requested    // by a write that has to know its holes, because a quota is nearly full
 	data        data.Uncommitted
 	stale       stalePages
-	lostLocks   dfs.Locks      // lost locks, whose programs have not noticed
+	lostLocks   locks.Lost
 	entry       *journal.Entry // nil: the journal has nothing of the file
 	unreported  bool           // no fsync has reported the last lost write
-	fenced      int            // Files that have lost locks of an earlier process
 	syncs       int            // how often it was synced
 	parent      dfs.Ino        // a name of it, if it is cached: for rename
 	name        string

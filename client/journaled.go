@@ -24,12 +24,9 @@ func (in *inode) noteFile(make bool) {
 		in.entry = in.fs.life.Journal.Load().Take(0)
 		defer in.entry.Publish(journal.File, 0)
 	}
-	var flags uint64
+	flags := in.lostLocks.Flags()
 	if in.unreported {
 		flags |= journal.FileLostBytes
-	}
-	if len(in.lostLocks) > 0 || in.fenced > 0 {
-		flags |= journal.FileLostLocks
 	}
 	if in.data.Mtime == (dfs.Time{}) {
 		flags |= journal.FileTimeSet

@@ -34,11 +34,8 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	fs := f.in.fs
 	s := locks.Change{Ino: f.in.ino, Lock: lock, Waits: wait && lock.Type != dfs.Unlocked, Interrupt: interrupt}
 	if s.Unlocks() {
-		if lock.Kind == dfs.LockFile || lock.Start == 0 && lock.End == dfs.LockEnd { // which bytes an earlier process has lost is unknown
-			f.fence(false)
-		}
 		f.in.forgetLostLocks(&s)
-	} else if err := f.checkLocks(); err != nil {
+	} else if err := f.checkOwnLocks(); err != nil {
 		return err
 	}
 	if lock.Kind == dfs.LockFile && lock.Type != dfs.Unlocked && fs.locks.ConvertsLock(f.in.ino, lock) {
@@ -51,6 +48,11 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 		}
 	}
 	_, err := fs.locks.Lock(ctx, s)
+	if err == nil && !s.Unlocks() {
+		f.in.mu.Lock()
+		defer f.in.mu.Unlock()
+		f.lockLosses = f.in.lostLocks.Losses
+	}
 	return err
 }
 
@@ -104,7 +106,7 @@ func (f *File) MayBeLocked() bool {
 
 // HoldsLocks reports whether locks exist that were set through this File. Lost ones count until the program unlocks them.
 func (f *File) HoldsLocks() bool {
-	return f.in.fs.locks.HeldThrough(f.in.ino, f.id) || f.checkLocks() != nil
+	return f.in.fs.locks.HeldThrough(f.in.ino, f.id) || f.checkOwnLocks() != nil
 }
 
 // unlockFile removes the locks that were set through an open file, at its end.

@@ -2,7 +2,6 @@ package client
 
 import (
 	"fmt"
-	"slices"
 
 	"dfs"
 	"dfs/client/internal/locks"
@@ -14,7 +13,7 @@ import (
 func (fs *FS) loseLocksOf(ino dfs.Ino, held dfs.Locks) {
 	if in := fs.find(ino); in != nil {
 		in.mu.Lock()
-		in.lostLocks = append(in.lostLocks, held...)
+		in.lostLocks.Add(held)
 		in.noteFile(true)
 		in.mu.Unlock()
 		in.loseWrites(dfs.EIO)
@@ -22,25 +21,27 @@ func (fs *FS) loseLocksOf(ino dfs.Ino, held dfs.Locks) {
 	}
 }
 
-// fence says whether the File has lost locks of an earlier process.
-func (f *File) fence(lost bool) {
-	if f.fenced.Swap(lost) == lost {
-		return
-	}
-	if lost {
-		f.in.fs.cfg.Logger.Error(locks.LostText, "inode", uint64(f.in.ino))
-	}
+// fence notes that the File has lost locks of an earlier process. flags is that of locks.Lost.Inherit.
+func (f *File) fence(flags uint64) {
+	f.in.fs.cfg.Logger.Error(locks.LostText, "inode", uint64(f.in.ino))
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()
-	if lost {
-		f.in.fenced++
-	} else {
-		f.in.fenced--
-	}
+	f.in.lostLocks.Inherit(f.id, flags)
 	f.in.noteFile(true)
 }
 
-// checkLocks returns EIO if this File had lost locks, and its program has not noticed.
+// checkOwnLocks returns EIO if this File had lost locks, and its program has not noticed.
+func (f *File) checkOwnLocks() error {
+	f.in.mu.Lock()
+	defer f.in.mu.Unlock()
+	if f.in.lostLocks.Through(f.id) {
+		return f.checkLocksLocked()
+	}
+	return nil
+}
+
+// checkLocks is checkOwnLocks for a change. It also fails for each other File that was open at the loss and has got no lock
+// since: an fcntl lock covers all descriptors of its process, and the kernel writes a mapping back through any of them.
 func (f *File) checkLocks() error {
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()
@@ -49,7 +50,7 @@ func (f *File) checkLocks() error {
 
 // +checklocks:f.in.mu
 func (f *File) checkLocksLocked() error {
-	if f.fenced.Load() || slices.ContainsFunc(f.in.lostLocks, func(l dfs.Lock) bool { return l.File == f.id }) {
+	if lost := &f.in.lostLocks; lost.Any() && (f.lockLosses != lost.Losses || lost.Through(f.id)) {
 		return fmt.Errorf("locks of inode %d ended with the session, and another program may have them: %w", f.in.ino, dfs.EIO)
 	}
 	return nil
@@ -73,8 +74,8 @@ func (f *File) checkLocksOfStore() error {
 func (in *inode) forgetLostLocks(s *locks.Change) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if len(in.lostLocks) > 0 {
-		in.lostLocks = s.Of(in.lostLocks)
+	if in.lostLocks.Any() {
+		in.lostLocks.Unlock(s)
 		in.noteFile(false)
 	}
 }

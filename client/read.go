@@ -46,7 +46,7 @@ func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
 			continue
 		}
 		if err == nil {
-			err = f.checkLocks()
+			err = f.checkOwnLocks()
 		}
 		if err != nil {
 			return 0, err

@@ -37,8 +37,8 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 		if o.Handle != 0 {
 			files[i].SetHandle(o.Handle)
 		}
-		if fs.life.Journal.Load() == nil { // else the locks may stay
-			files[i].fence(o.Locked)
+		if fs.life.Journal.Load() == nil && o.Locked { // with a journal the locks may stay
+			files[i].fence(0)
 		}
 		if e := fs.estate.Load(); e != nil && o.Flags&flagAccess != flagRead {
 			e.left.File(o.Ino).Writer = o.Handle

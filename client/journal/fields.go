@@ -31,6 +31,8 @@ const (
 	FileLostLocks
 	FileStriped    // other clients may be writing other bytes
 	FileHasWritten // FileWritten is valid, which older versions do not set
+	FileLostFlock  // the kinds of FileLostLocks, which older versions do not set either
+	FileLostFcntl
 )
 
 // Nanos returns a time as a field.

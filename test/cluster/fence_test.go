@@ -31,6 +31,7 @@ func TestProgramThatLostItsLockWritesNothing(t *testing.T) {
 				a.ok("lock", lock(f, dfs.LockAlone, false))
 				a.ok("fsync", f.Fsync(ctx, false))
 
+				second := a.open(f.Ino(), oRDWR)
 				w.cut(true)
 				g := b.open(f.Ino(), oRDWR)
 				b.ok("lock of who is silent", lock(g, dfs.LockAlone, true))
@@ -56,6 +57,7 @@ func TestProgramThatLostItsLockWritesNothing(t *testing.T) {
 				_, err = f.Read(ctx, make([]byte, 5), 0)
 				refused("read", err)
 				refused("fallocate", f.Fallocate(ctx, 0, 0, 100))
+				refused("write through a second descriptor", errorOf(second.Write(ctx, []byte("again"), 0)))
 				refused("lock", lock(f, dfs.LockShared, false))
 				refused("fsync", f.Fsync(ctx, false))
 				b.holds(g, []byte("other"))
@@ -63,6 +65,8 @@ func TestProgramThatLostItsLockWritesNothing(t *testing.T) {
 				// Programs that use other files notice nothing.
 				a.holds(a.open(f.Ino(), oRDWR), []byte("other"))
 				b.ok("unlock", lock(g, dfs.Unlocked, false))
+				a.ok("new lock", lock(second, dfs.LockAlone, false))
+				a.write(second, []byte("other"), 0)
 				a.ok("unlock", lock(f, dfs.Unlocked, false))
 				a.ok("lock", lock(f, dfs.LockAlone, false))
 				a.holds(f, []byte("other"))
