@@ -25,7 +25,7 @@ func TestDefaultRateCountsForEachDiskAndASetOneForTheServer(t *testing.T) {
 				wg.Go(func() {
 					for range bytes / dfs.RecordBytes {
 						p, rate, _ := limit.of(fmt.Sprint(dir))
-						if err := p.Wait(t.Context(), time.Now(), dfs.RecordBytes, rate); err != nil {
+						if err := p.Wait(t.Context(), time.Now(), dfs.RecordBytes, func() int64 { return rate }); err != nil {
 							t.Error(err)
 						}
 					}
