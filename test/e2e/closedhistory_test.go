@@ -184,6 +184,10 @@ func TestTrashRestoreTakesAllVersionsOfAFolder(t *testing.T) {
 	const whole = "; cat $d/in/q/1 $d/in/q/2 $d/in/q/3; grep 3 $d/in/same"
 	h := newHistory(t)
 	h.run(0, "d=a; "+queue+"dfs trash restore a --all"+whole, "d=b; "+queue+"dfs trash restore b/in --since 10m"+whole)
+	for dir, between := range map[string]string{"file": "rm -r $d/p/s", "parent": "rm -r $d/p; mkdir $d/p"} {
+		h.run(0, "d="+dir+"; mkdir -p $d/p/s; touch $d/p/s/f; "+between+`; touch $d/p/s; rm $d/p/s
+			if dfs trash restore $d --all 2>said; then false; fi; grep 'names are taken.*/p/s' said; test -f $d/p/s`)
+	}
 
 	m := h.mount(t)
 	h.run(0, "deep=$(printf 'd/%.0s' $(seq 30)); mkdir -p $deep; rm -r d; dfs trash restore "+m.dir+"/d; test -d $deep")

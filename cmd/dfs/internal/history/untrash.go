@@ -179,13 +179,16 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			// A file that is older than the removal has replaced the entry, as when an editor saves. That is no loss.
 			replaced := from == "" && now.Mask&unix.STATX_BTIME != 0 && !time.Unix(now.Btime.Sec, int64(now.Btime.Nsec)).After(e.at)
 			isDir, folders := now.Mode&unix.S_IFMT == unix.S_IFDIR, older[name]
-			if e.isDir() && isDir {
+			if e.isDir() {
 				folders = append([]*removed{e}, folders...)
-			} else if (e.isDir() || !replaced && !u.all) && !u.again {
-				e.obstacle, list = nameTaken, append(list, e)
+			} else if !replaced && !u.all && !u.again {
+				list = append(list, displaced(e)...)
 			}
-			for i := 0; isDir && i < len(folders); i++ {
-				old := folders[i]
+			if !isDir {
+				list = append(list, displaced(folders...)...)
+				continue
+			}
+			for _, old := range folders {
 				entry := filepath.Join(trash, string(old.Name))
 				err = cmp.Or(err, u.fill(ctx, old, path, entry))
 				if u.steps = append(u.steps, step{path, entry, old.below}); old.closed {
@@ -195,8 +198,10 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			continue
 		}
 		u.judgeJournal(e, folder, trash, newest)
-		u.more = u.more || len(older[name]) > 0
-		if list = append(list, e); e.isDir() && err == nil {
+		if list = append(list, e); !e.isDir() {
+			list = append(list, displaced(older[name]...)...)
+		} else if err == nil {
+			u.more = u.more || len(older[name]) > 0
 			err = u.fill(ctx, e, path, entry)
 		}
 	}
@@ -346,13 +351,24 @@ func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (e
 	for _, s := range u.steps {
 		for _, e := range s.entries {
 			at := [2]string{s.folder, e.name}
-			if u.more = u.more || u.wide && e.isDir() && newest[at] != nil; newest[at] == nil || e.at.After(newest[at].at) {
+			if newest[at] == nil || e.at.After(newest[at].at) {
 				newest[at] = e
 			}
 		}
 	}
 	for i, s := range u.steps {
-		u.steps[i].entries = slices.DeleteFunc(slices.Clone(s.entries), func(e *removed) bool { return e.name != "" && newest[[2]string{s.folder, e.name}] != e })
+		u.steps[i].entries = slices.DeleteFunc(slices.Clone(s.entries), func(e *removed) bool {
+			winner := newest[[2]string{s.folder, e.name}]
+			if e.name == "" || e == winner {
+				return false
+			}
+			if u.wide && e.isDir() && !winner.isDir() {
+				displaced(e)
+				return false
+			}
+			u.more = u.more || u.wide && e.isDir()
+			return true
+		})
 	}
 	return err
 }

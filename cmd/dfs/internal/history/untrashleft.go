@@ -23,6 +23,14 @@ const (
 	notPut    obstacle = "not restored: %v"
 )
 
+// displaced marks entries whose name something else has, or is about to get.
+func displaced(list ...*removed) []*removed {
+	for _, e := range list {
+		e.obstacle, e.below = nameTaken, nil
+	}
+	return list
+}
+
 func (u *untrashing) leave(why obstacle, path string) {
 	if u.left == nil {
 		u.left = map[obstacle][]string{}
