@@ -35,24 +35,37 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 	}
 	// Mounts may need the inodes to return their grants, so the wait for room comes first. The recalls then bring changes
 	// that may add more.
-	reserved, fits, err := m.reserve(ctx, nil)
+	reserved, fits, err := m.reserve(ctx, m.commands, nil)
 	if err == nil && fits {
 		if err = m.lock(ctx); err == nil {
-			_, fits, err = m.reserve(ctx, reserved)
+			_, fits, err = m.reserve(ctx, m.commands, reserved)
 		}
 	}
 	if err != nil || fits {
 		return err
 	}
 	for i := range m.commands {
-		if c := &m.commands[i]; meta.TraitsOf(c.Op).Grows {
+		if c := &m.commands[i]; meta.TraitsOf(c.Op).Grows && !standsAlone(c) {
 			m.refuse(c)
 		}
 	}
 	if reserved == nil {
-		return m.lock(ctx)
+		err = m.lock(ctx)
 	}
-	return nil
+	for i := 0; err == nil && i < len(m.commands); i++ {
+		if c := &m.commands[i]; standsAlone(c) {
+			if _, fits, err = m.reserve(ctx, m.commands[i:i+1], map[meta.QuotaID]dfs.Use{}); !fits {
+				m.refuse(c)
+			}
+		}
+	}
+	return err
+}
+
+// standsAlone reports whether a command is of use even if a quota refuses the others of its request.
+func standsAlone(c *meta.Command) bool {
+	_, is := c.Op.(*meta.Untrash)
+	return is
 }
 
 // refuse replaces a command for which a quota has no room.
@@ -65,10 +78,10 @@ func (m *mutation) refuse(c *meta.Command) {
 
 // reserve reserves what the commands add beyond what it has reserved before. Only the first call waits. reserved is nil
 // if the commands do not fit.
-func (m *mutation) reserve(ctx context.Context, before map[meta.QuotaID]dfs.Use) (reserved map[meta.QuotaID]dfs.Use, fits bool, err error) {
+func (m *mutation) reserve(ctx context.Context, commands []meta.Command, before map[meta.QuotaID]dfs.Use) (reserved map[meta.QuotaID]dfs.Use, fits bool, err error) {
 	var need map[meta.QuotaID]dfs.Use
 	err = m.l.s.read(ctx, func(v meta.View) (err error) {
-		need, err = v.Growth(m.commands)
+		need, err = v.Growth(commands)
 		return err
 	})
 	if err != nil {

@@ -165,6 +165,22 @@ func TestRepeatedRestoreFromTheTrashSucceeds(t *testing.T) {
 	})
 }
 
+func TestRestoreFromTheTrashTakesWhatFitsTheQuota(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, req := user{t, "A", c.Client()}, &adminpb.UntrashRequest{}
+		c.setTrash(dfs.RootIno, time.Hour)
+		for _, name := range []string{"too large", "one", "two", "six"} {
+			a.writeFile("/"+name, []byte(name))
+			req.Inodes = append(req.Inodes, uint64(a.find(dfs.RootIno, name)))
+			a.unlink(dfs.RootIno, name)
+		}
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), dfs.Use{Bytes: 8})
+		question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}})
+		a.ok("restore", errors.Join(err, errorOf(a.fs.Ask(t.Context(), root, dfs.RootIno, question))))
+		a.lists(dfs.RootIno, "one", "two")
+	})
+}
+
 // A mount that is limited to the area may read each record of its files as a whole.
 func TestFileFromTheTrashSharesNoRecordOverANewBorder(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
