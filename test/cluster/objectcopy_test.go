@@ -101,6 +101,21 @@ func TestCopyOfAnObjectIsTheSameObject(t *testing.T) {
 	})
 }
 
+func TestEditOfAnObjectDoesNotSurpriseItsMount(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		g, u := gatewayOn(c.cuttable(t, "gateway")), user{t, "mount", c.Client()}
+		tree := c.bucketFolder(u.fs)
+		c.ok(g.put("k", "text"))
+		u.copies(tree, "k", "copy", "BTX")
+		f, err := tree.OpenFile("copy", oRDWR, 0)
+		c.ok(err)
+		c.ok(cmp.Or(errorOf(f.Write([]byte("n"))), f.Close()))
+		u.set(u.inBucket("copy").Ino, client.SetAttr{Mtime: &dfs.Time{Sec: 7}})
+		c.ok(tree.Sync())
+		is(u, "mismatches", u.fs.Stats().Surprises, 0)
+	})
+}
+
 func TestCopiesAndChattrRaiseNoLevel(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {

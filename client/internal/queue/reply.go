@@ -103,8 +103,8 @@ func (c *Change) expected(got dfs.Attr) bool {
 	want := *c.Attr
 	want.Written = got.Written
 	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside) // only the leader has the marks of S3
-	if want.IsFile() {                                                        // an edit takes the ACL of an object away
-		want.XattrBytes = min(want.XattrBytes, got.XattrBytes)
+	if want.IsFile() {                                                        // an edit of an object removes attributes, and adds some
+		want.XattrBytes = got.XattrBytes
 	}
 	if s := c.Mutation.GetSetAttr(); s == nil || s.Atime == nil && !s.AtimeNow {
 		want.Atime = got.Atime
