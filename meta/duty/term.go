@@ -24,6 +24,8 @@ type Config struct {
 	Suspect   func(...dfs.Ino) // notes inodes that may be orphans now
 	Reap      func()           // frees the orphans that no session has open
 	OpenMover func(context.Context) (repair.Mover, error)
+	// ReapFor frees at least the idle orphans that count for some quotas.
+	ReapFor func(quotas []meta.QuotaID)
 	// Audit adds a call that has not failed to the log of security.
 	Audit func(ctx context.Context, failed error, format string, args ...any)
 	// RecallUnsent has other sessions send the inodes that they have created in memory.

@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -199,8 +200,9 @@ func (t *Table) WantGrants(short []meta.QuotaID, all bool) (done <-chan struct{}
 	return t.grants.next
 }
 
-// RecallGrants sends all sessions a RETURN_GRANTS, and waits for the answers. The caller closes done.
-func (t *Table) RecallGrants() (done chan struct{}) {
+// RecallGrants sends all sessions a RETURN_GRANTS, and waits for the answers. short has the quotas of WantGrants.
+// The caller closes done.
+func (t *Table) RecallGrants() (short []meta.QuotaID, done chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	g := &t.grants
@@ -212,6 +214,7 @@ func (t *Table) RecallGrants() (done chan struct{}) {
 			asked[s] = t.askGrantsLocked(s, g.known != changes)
 		}
 	}
+	short = slices.Collect(maps.Keys(g.short))
 	clear(g.short)
 	began := time.Now()
 	for s, needed := range asked { // one at a time, as in Flush
@@ -229,7 +232,7 @@ func (t *Table) RecallGrants() (done chan struct{}) {
 		}
 	}
 	g.known = changes // a mount that cannot write must not stop all the rest
-	return done
+	return short, done
 }
 
 // askGrantsLocked asks a session for its grants of the short quotas, or for all. It reports whether it may have some.

@@ -107,7 +107,7 @@ var crowdRequests = []struct {
 			}
 		})
 	}},
-	{"grants", func(c crowd, wg *sync.WaitGroup) { wg.Go(func() { close(c.RecallGrants()) }) }},
+	{"grants", func(c crowd, wg *sync.WaitGroup) { wg.Go(func() { _, done := c.RecallGrants(); close(done) }) }},
 }
 
 func TestAnswersToRecallsCostTheSameWithMoreSessions(t *testing.T) {

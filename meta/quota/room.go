@@ -33,6 +33,7 @@ type Rooms map[meta.QuotaID]dfs.Use
 // FindRoom calls take when the quotas have room for need, or when they have no more to give. With patient it has mounts
 // return their grants for that. No other caller takes room meanwhile.
 func (k *Keeper) FindRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use, patient bool, take func(r Rooms, enough bool) error) error {
+	var asked []meta.QuotaID // removed files no longer count for these
 	for settled := false; ; {
 		k.taking.Lock()
 		// The promises come first: a mount ends one only after the state counts its use.
@@ -58,6 +59,7 @@ func (k *Keeper) FindRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use, pa
 			}
 			return nil
 		}))
+		settled = settled && !slices.ContainsFunc(short, func(id meta.QuotaID) bool { return !slices.Contains(asked, id) })
 		done := err != nil || !patient || (known || len(r) == 0) && (len(short) == 0 || settled && !open)
 		if done && err == nil {
 			err = take(r, len(short) == 0)
@@ -67,7 +69,9 @@ func (k *Keeper) FindRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use, pa
 			k.soft.Add(soft...)
 			return err
 		}
-		settled = !k.orphansWait()
+		if settled = !k.orphansWait(); settled {
+			asked = append(asked, short...)
+		}
 		if err := k.settle(ctx, short, false); err != nil {
 			return err
 		}

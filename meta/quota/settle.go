@@ -2,15 +2,17 @@ package quota
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/rpc"
 )
 
-// settle waits until the mounts have returned their grants of some quotas, and their removed files are free. With all, they
-// return every grant.
+// settle waits until the mounts have returned their grants of some quotas, and the removed files of these are free. With all,
+// they return every grant.
 func (k *Keeper) settle(ctx context.Context, short []meta.QuotaID, all bool) error {
 	done := k.term.Leases.WantGrants(short, all)
 	k.unsettled.Wake()
@@ -33,11 +35,32 @@ func (k *Keeper) settleGrants() {
 		case <-k.ctx.Done():
 			return
 		}
-		done := k.term.Leases.RecallGrants()
-		k.term.Reap()
+		short, done := k.term.Leases.RecallGrants()
+		k.term.ReapFor(short)
 		close(done)
 		wait.For(k.ctx, settlePause)
 	}
+}
+
+// Charged returns those of the inodes that count for one of the quotas.
+func (k *Keeper) Charged(inodes []dfs.Ino, quotas []meta.QuotaID) (charged []dfs.Ino, err error) {
+	err = k.node.LocalRead(func(v meta.View) error {
+		for _, ino := range inodes {
+			in, err := v.InodeRow(ino)
+			var ids []meta.QuotaID
+			if err == nil && in != nil {
+				ids, err = v.QuotaIDs(in.Charge().Account)
+			}
+			if err != nil {
+				return err
+			}
+			if slices.ContainsFunc(ids, func(id meta.QuotaID) bool { return slices.Contains(quotas, id) }) {
+				charged = append(charged, ino)
+			}
+		}
+		return nil
+	})
+	return charged, err
 }
 
 const settlePause = 20 * time.Millisecond // so that a program at its limit does not keep all mounts busy

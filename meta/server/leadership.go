@@ -66,10 +66,11 @@ type leadership struct {
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
 	hosts    hostCounts
-	reaping  map[dfs.Ino]struct{} // orphans that are being freed: no session can open them any more
-	suspects []dfs.Ino            // may be orphans that no session has open
-	scan     bool                 // there may be more of them: look at all orphans
-	work     adminpb.Work         // of all sessions, in this term
+	reaping  map[dfs.Ino]int // orphans that are being freed, by how many callers: no session can open them any more
+	suspects []dfs.Ino       // may be orphans that no session has open
+	scan     bool            // there may be more of them: look at all orphans
+	round    reapRound
+	work     adminpb.Work // of all sessions, in this term
 
 	reaper   turn.Mutex // held while orphans are freed, over proposals
 	evicting turn.Mutex // held while evicted.Setting changes
@@ -81,7 +82,7 @@ type leadership struct {
 func (s *Server) serveTerm(t *group.Term) {
 	ctx, term := t.Context(), t.Number()
 	l := &leadership{
-		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{},
+		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]int{},
 		began: time.Now(), hosts: hostCounts{},
 		scan: true, // orphans of earlier terms
 		reap: wait.NewKick(),

@@ -24,7 +24,7 @@ import (
 
 // newTerm is a term without a master.
 func newTerm(sessions ...dfs.SessionID) *leadership {
-	l := &leadership{Term: idleGroup().NewTerm(context.Background(), 0), open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{}, reap: make(chan struct{}, 1)}
+	l := &leadership{Term: idleGroup().NewTerm(context.Background(), 0), open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]int{}, reap: make(chan struct{}, 1)}
 	l.locks = lease.NewLocks(l.Term)
 	l.leases = lease.NewTable(l.Term, l.locks, lease.Config{})
 	for _, id := range sessions {

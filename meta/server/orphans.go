@@ -209,13 +209,15 @@ func (l *leadership) claim(orphans []dfs.Ino) (idle []dfs.Ino, done func(), ok b
 		})
 	}
 	for _, ino := range orphans {
-		l.reaping[ino] = struct{}{}
+		l.reaping[ino]++
 	}
 	return orphans, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, ino := range orphans {
-			delete(l.reaping, ino)
+			if l.reaping[ino]--; l.reaping[ino] == 0 {
+				delete(l.reaping, ino)
+			}
 		}
 	}, true
 }
@@ -240,6 +242,7 @@ func (l *leadership) reapNow(scan bool) {
 	defer l.reaper.Unlock()
 	l.mu.Lock()
 	suspects, scan := l.suspects, scan || l.scan
+	l.round = reapRound{suspects, l.scan}
 	l.suspects, l.scan = nil, false
 	l.mu.Unlock()
 	var err error
@@ -256,12 +259,41 @@ func (l *leadership) reapNow(scan bool) {
 	default:
 		known, err = l.quotas.ReleaseTrashed(suspects)
 	}
-	if err != nil || !known {
-		l.mu.Lock()
-		l.scan = true
-		l.mu.Unlock()
-	}
+	l.mu.Lock()
+	l.round, l.scan = reapRound{}, l.scan || err != nil || !known
+	l.mu.Unlock()
 	l.log("cannot free orphans", err)
+}
+
+// reapRound is what the reaper is working on.
+type reapRound struct {
+	suspects []dfs.Ino
+	scan     bool // there are other orphans too
+}
+
+// reapFor frees the suspects that count for some quotas. It works beside the reaper, so that a writer at its limit does not
+// wait for the removals of other tenants.
+func (l *leadership) reapFor(quotas []meta.QuotaID) {
+	l.mu.Lock()
+	suspects, scan := slices.Concat(l.round.suspects, l.suspects), l.round.scan || l.scan
+	l.mu.Unlock()
+	if scan {
+		l.reapNow(false)
+		return
+	}
+	for page := range slices.Chunk(suspects, reapPage) {
+		charged, err := l.quotas.Charged(page, quotas)
+		if err == nil {
+			_, err = l.reapSome(charged)
+		}
+		if err == nil {
+			_, err = l.quotas.ReleaseTrashed(charged)
+		}
+		if err != nil {
+			l.log("cannot free orphans", err)
+			return
+		}
+	}
 }
 
 // reapSome frees those of the inodes that are orphans.

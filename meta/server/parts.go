@@ -23,6 +23,7 @@ func (l *leadership) addParts() {
 	l.duties = &duty.Term{Term: l.Term, Leases: l.leases, Config: duty.Config{
 		Now: s.cfg.Now, Full: s.space.full.Load, Suspect: l.suspect, Audit: audited{s}.audit, RecallUnsent: l.recallUnsent,
 		Reap:      func() { l.reapNow(false) },
+		ReapFor:   l.reapFor,
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
 	l.areas = area.New(l.duties, certs.NeedBorder)
