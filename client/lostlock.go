@@ -41,7 +41,7 @@ func (f *File) checkOwnLocks() error {
 }
 
 // checkLocks is checkOwnLocks for a change. It also fails for each other File that was open at the loss and has got no lock
-// since: an fcntl lock covers all descriptors of its process, and the kernel writes a mapping back through any of them.
+// since: an fcntl lock covers all descriptors of its process.
 func (f *File) checkLocks() error {
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()
@@ -56,18 +56,19 @@ func (f *File) checkLocksLocked() error {
 	return nil
 }
 
-// checkLocksOfStore is checkLocks for the write-back of a mapping, which no call may be waiting for.
+// checkLocksOfStore is checkLocks for the write-back of a mapping. The kernel sends it through the File that was mapped last,
+// so it fails for a newer File too, unless that has a lock.
 func (f *File) checkLocksOfStore() error {
-	f.in.mu.Lock()
-	defer f.in.mu.Unlock()
-	err := f.checkLocksLocked()
-	if err != nil && f.in.stale.drops == 0 {
-		f.in.overtakePages()
+	in, locked := f.in, f.in.fs.locks.HeldThrough(f.in.ino, f.id)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if locked || !in.lostLocks.Any() {
+		return nil
 	}
-	if err != nil {
-		f.in.reportLossLocked(dfs.EIO)
+	if in.reportLossLocked(dfs.EIO); in.stale.drops == 0 {
+		in.overtakePages()
 	}
-	return err
+	return dfs.EIO
 }
 
 // forgetLostLocks removes lost locks that the program unlocks.

@@ -38,6 +38,26 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 	return n, kill, err
 }
 
+// headLosses counts the lost writes of the file, if w may be a later part of an append.
+func (f *File) headLosses(w *WriteOptions) uint64 {
+	if !w.Append || w.Begins || w.GoesOn == nil {
+		return 0
+	}
+	f.in.mu.Lock()
+	defer f.in.mu.Unlock()
+	return f.in.data.ErrSeq
+}
+
+// checkHead refuses the rest of an append whose head was lost while it waited for a lease. The program then sees a short
+// write, so its next try fails too. Otherwise half a record would follow those of other clients.
+func (f *File) checkHead(w *WriteOptions, losses uint64) error {
+	again := f.beheaded
+	if f.beheaded = f.headLosses(w) != losses; f.beheaded || again {
+		return dfs.EIO
+	}
+	return nil
+}
+
 // moveAhead puts p, which was just appended behind later, in front of it.
 func (f *File) moveAhead(ctx context.Context, held *lease.Entry, p []byte, later data.Span) error {
 	buf := make([]byte, min(later.To-later.From, dfs.RecordBytes))

@@ -89,3 +89,24 @@ func TestShortTimeoutReturnsNoLeaseWithUnwrittenBytes(t *testing.T) {
 		b.holds(other, []byte("ab"))
 	})
 }
+
+func TestRestOfAnAppendGoesWithItsLostHead(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		ino := b.create(dfs.RootIno, "f")
+		b.ok("sync", b.fs.Sync(t.Context()))
+		mine, other := a.open(ino, oRDWR|oAppend), b.open(ino, oRDWR|oAppend)
+		part := func(text string) error {
+			return errorOf(mine.WritePart(t.Context(), []byte(text), 0, func() bool { return true }))
+		}
+		c.ok(part("head"))
+		w.cut(false)
+		b.syncs(other, []byte("other "), 0)
+		time.AfterFunc(time.Second, w.mend)
+		a.want("the rest", part("tail"), dfs.EIO)
+		a.want("its second try", part("tail"), dfs.EIO)
+		c.ok(part("next"))
+		b.holds(other, []byte("other next"))
+	})
+}
