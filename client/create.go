@@ -29,7 +29,7 @@ func (fs *FS) Create(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		if err != nil {
 			return nil, dfs.Attr{}, err
 		}
-		if err := openable(&attr); err != nil {
+		if err := access.Openable(&attr); err != nil {
 			fs.noteUnopened(attr.Ino)
 			return nil, dfs.Attr{}, err
 		}

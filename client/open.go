@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 
 	"dfs"
 	"dfs/client/internal/lease"
@@ -28,7 +27,7 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 	if attr, ok := fs.cachedAttr(ino); ok && cred.Checked && attr.Nlink > 0 && access.MayOpen(&attr, flags) == nil {
 		// Under a lease this needs no request: a session that removes the last name needs the lease
 		// first, and the client says then that the file is open.
-		err := openable(&attr)
+		err := access.Openable(&attr)
 		if err == nil {
 			in.mu.Lock()
 			in.cacheLeased(&attr)
@@ -120,7 +119,7 @@ func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 			return err
 		}
 		attr := rpc.AttrFromProto(reply.Attr)
-		if err := openable(&attr); err != nil {
+		if err := access.Openable(&attr); err != nil {
 			return err
 		}
 		in.mu.Lock()
@@ -137,20 +136,4 @@ func (fs *FS) noteUnopened(ino dfs.Ino) {
 	if in := fs.files.inodes[ino]; in == nil || in.opens == 0 {
 		fs.files.released[ino] = true
 	}
-}
-
-// openable refuses what has no bytes of its own, as open(2) does.
-func openable(attr *dfs.Attr) error {
-	switch attr.Type() {
-	case dfs.TypeFile:
-		if !attr.Layout.Valid() {
-			return errors.Join(errors.New("this version does not know the file's policy"), dfs.EOPNOTSUPP)
-		}
-		return nil
-	case dfs.TypeDir:
-		return dfs.EISDIR
-	case dfs.TypeLink:
-		return dfs.ELOOP
-	}
-	return dfs.ENXIO
 }

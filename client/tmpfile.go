@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 )
 
@@ -18,7 +19,7 @@ func (fs *FS) Tmpfile(ctx context.Context, cred dfs.Cred, parent dfs.Ino, mode, 
 	if err != nil {
 		return nil, dfs.Attr{}, err
 	}
-	if err := openable(&attr); err != nil {
+	if err := access.Openable(&attr); err != nil {
 		fs.noteUnopened(attr.Ino)
 		return nil, dfs.Attr{}, err
 	}

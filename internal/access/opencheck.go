@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 
 	"dfs"
 )
@@ -19,4 +20,20 @@ func CheckOpen(ctx context.Context, a *dfs.Attr) error {
 		return check(a)
 	}
 	return nil
+}
+
+// Openable refuses what has no bytes of its own, as open(2) does.
+func Openable(attr *dfs.Attr) error {
+	switch attr.Type() {
+	case dfs.TypeFile:
+		if !attr.Layout.Valid() {
+			return errors.Join(errors.New("this version does not know the file's policy"), dfs.EOPNOTSUPP)
+		}
+		return nil
+	case dfs.TypeDir:
+		return dfs.EISDIR
+	case dfs.TypeLink:
+		return dfs.ELOOP
+	}
+	return dfs.ENXIO
 }
