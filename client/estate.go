@@ -121,7 +121,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 		group.Go(func() error {
 			defer e.unpin(f)
 			f.Exposed = valid != 0 && fs.cfg.Clock() > valid && f.Lease == nil
-			f.Evicted = f.Exposed && evicted
+			f.Evicted = f.Exposed && (evicted || f.Flags&journal.FileLocked != 0 && len(f.Held) == 0)
 			if late {
 				e.checkPages(ctx, ino, f)
 			}

@@ -51,7 +51,7 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	if err == nil && !s.Unlocks() {
 		f.in.mu.Lock()
 		defer f.in.mu.Unlock()
-		f.lockLosses = f.in.lostLocks.Losses
+		f.lockLosses, f.in.lostLocks.Used = f.in.lostLocks.Losses, true
 	}
 	return err
 }

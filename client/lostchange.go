@@ -26,19 +26,17 @@ func (fs *FS) loseChange(inos []dfs.Ino, err error) {
 }
 
 // dropLateWrites discards the unsynced bytes that must not outlive an ended session: all after an eviction, and otherwise those
-// of files that have lost a change. After "chmod 600 f && echo secret >>f" the bytes may not arrive without the mode.
+// of files that were locked or have lost a change. After "chmod 600 f && echo secret >>f" the bytes may not arrive without the mode.
 func (fs *FS) dropLateWrites(ended *session.Session, evicted bool) {
 	undone := fs.changes.Unanswered(ended)
 	for _, in := range fs.snapshot() {
-		if !evicted && !undone[in.ino] {
-			continue
-		}
-		if fs.kernel.Present() {
-			in.mu.Lock()
+		in.mu.Lock()
+		late := evicted || undone[in.ino] || in.lostLocks.Used
+		if late && fs.kernel.Present() {
 			in.overtakePages()
-			in.mu.Unlock()
 		}
-		if in.loseLateWrites(dfs.EIO) {
+		in.mu.Unlock()
+		if late && in.loseLateWrites(dfs.EIO) {
 			fs.cfg.Logger.Error("writes are lost with the session", "inode", uint64(in.ino), "evicted", evicted, "lost_change", undone[in.ino])
 		}
 	}

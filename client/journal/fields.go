@@ -33,6 +33,7 @@ const (
 	FileHasWritten // FileWritten is valid, which older versions do not set
 	FileLostFlock  // the kinds of FileLostLocks, which older versions do not set either
 	FileLostFcntl
+	FileLocked // programs have locked it
 )
 
 // Nanos returns a time as a field.

@@ -92,3 +92,26 @@ func TestLostLockOutlastsATakeoverAndTheUnlockOfOtherBytes(t *testing.T) {
 		a.put(f, []byte("x"), 0)
 	})
 }
+
+// The next holder has read the old bytes, and must not find others while it has the lock.
+func TestWriteUnderAReleasedLockDoesNotOutliveItsSession(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, w := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		lock := func(f *client.File, typ dfs.LockType) {
+			c.ok(f.SetLock(t.Context(), dfs.Lock{Kind: dfs.LockFile, Type: typ, Owner: 1, End: dfs.LockEnd}, true))
+		}
+		f := a.file(a.mkdir(dfs.RootIno, "d"), "counter")
+		a.syncs(f, []byte("0"), 0)
+		w.cut(false)
+		lock(f, dfs.LockAlone)
+		a.write(f, []byte("1"), 0)
+		lock(f, dfs.Unlocked)
+		g := b.open(f.Ino(), oRDWR)
+		lock(g, dfs.LockAlone)
+		b.holds(g, []byte("0"))
+		w.mend()
+		a.want("fsync", f.Fsync(t.Context(), false), dfs.EIO)
+		b.holds(g, []byte("0"))
+	})
+}

@@ -10,6 +10,7 @@ import (
 // Lost is the locks on one file that have ended with a session, and that their programs still rely on. Its owner guards it.
 type Lost struct {
 	Losses uint64 // how often some were added
+	Used   bool   // programs have locked the file, so its writes must not come later than their session, even after an unlock
 
 	held      dfs.Locks
 	inherited map[uint64]uint64 // by open file, the kinds that an earlier process has lost. Owners and bytes are unknown
@@ -47,8 +48,11 @@ func (l *Lost) Through(file uint64) bool {
 
 // Flags returns what the journal keeps of them.
 func (l *Lost) Flags() (flags uint64) {
+	if l.Used {
+		flags = journal.FileLocked
+	}
 	if !l.Any() {
-		return 0
+		return flags
 	}
 	for _, kinds := range l.inherited {
 		flags |= kinds
