@@ -219,7 +219,7 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *estate.File) er
 	if len(left.Written) == 0 {
 		return nil
 	}
-	if !e.left.Whole || e.left.Undone || left.Flags&journal.FileLostLocks != 0 { // another program may have the locks
+	if e.left.Forfeits(left) {
 		return dfs.EIO
 	}
 	ctx, cancel := e.fs.life.Bound(ctx)
@@ -285,7 +285,7 @@ func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *estate.File) er
 		if len(both) == 2*len(s.Data) {
 			s.Base = both[len(s.Data):]
 		}
-		if !e.left.Whole || e.left.Undone || left.Flags&journal.FileLostLocks != 0 || s.Base == nil && (left.Lease == nil || !left.Lease.Unbroken) {
+		if e.left.Forfeits(left) || s.Base == nil && (left.Lease == nil || !left.Lease.Unbroken) {
 			return errOvertaken
 		}
 		if err := in.store(ctx, s); err != nil {

@@ -160,3 +160,20 @@ func TestStripesPassThroughATakeoverDuringAFailover(t *testing.T) {
 		b.reads("/f", want)
 	})
 }
+
+func TestLostChangeOfADeadProcessCostsOnlyItsOwnFile(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		dir := s.mkdir(dfs.RootIno, "d")
+		moved, writeMoved := s.closedAndUnsynced(dir, "moved")
+		other, writeOther := s.closedAndUnsynced(dir, "other")
+		s.wire.cut(true)
+		s.rename(dir, "moved", dir, "private", 0)
+		writeMoved()
+		writeOther()
+		b.lists(dir, "moved", "other")
+		s.next(nil)()
+		b.contents(moved, []byte("old"))
+		b.contents(other, []byte("new"))
+	})
+}

@@ -22,6 +22,7 @@ type File struct {
 	locks    *journal.Entry   // nil: it has none
 	Exposed  bool             // its lease has expired, so a change of its attributes may be another client's
 	Evicted  bool             // and an admin may have counted on the loss of its bytes
+	undone   bool             // it has lost a change
 	Held     dfs.Locks
 	Heir     *session.Session // that has got the locks from the old one; nil: none has
 }

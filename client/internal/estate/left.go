@@ -11,6 +11,7 @@ import (
 	"dfs/client/internal/lease"
 	"dfs/client/internal/life"
 	"dfs/client/internal/loss"
+	"dfs/client/internal/queue"
 	"dfs/client/internal/session"
 	"dfs/client/journal"
 	"dfs/internal/receipt"
@@ -34,7 +35,7 @@ type Left struct {
 	Receipts *receipt.Book
 	Whole    bool // no entry is missing
 	Lost     bool // changes are lost
-	Undone   bool // no unsynced bytes may be written, because they may depend on a lost change
+	undone   bool // no unsynced bytes may be written, because they may depend on a lost change
 }
 
 // Read makes this process the user of the journal. pending says that the last one had queued changes.
@@ -97,17 +98,28 @@ func mutationOf(x *journal.Entry) (*metapb.Mutation, error) {
 	return m, nil
 }
 
-// loseChange gives up a change of the last process. The journal does not say which file a rename or an unlink concerns, so
-// the bytes of all files go with it.
+// loseChange gives up a change of the last process, and the bytes of its files. If the journal does not name those, the
+// bytes of all files go with it.
 func (e *Left) loseChange(x *journal.Entry) {
 	m, _ := mutationOf(x) // a damaged one names no inode
-	e.Lost, e.Undone = true, e.Undone || m.GetCreate() == nil && m.GetCommit() == nil
+	if e.Lost = true; m.GetCreate() == nil && m.GetCommit() == nil {
+		inos := queue.JournaledInos(m)
+		e.undone = e.undone || len(inos) == 0
+		for _, ino := range inos {
+			e.File(ino).undone = true
+		}
+	}
 	for _, name := range lease.NamesOf(m) {
 		e.losses.Add(e.life.Journal.Load(), name.Parent, dfs.EIO, true)
 	}
 	if set := m.GetSetAttr(); set != nil {
 		e.losses.Add(e.life.Journal.Load(), dfs.Ino(set.Ino), dfs.EIO, true)
 	}
+}
+
+// Forfeits reports whether the unsynced bytes of a file may depend on a lost change, or on locks that another program has now.
+func (e *Left) Forfeits(f *File) bool {
+	return !e.Whole || e.undone || f.undone || f.Flags&journal.FileLostLocks != 0
 }
 
 // InheritMax bounds the files of one takeover, so that the reply fits in a message. The client acquires the leases on the rest.

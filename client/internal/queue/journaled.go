@@ -1,19 +1,43 @@
 package queue
 
 import (
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"dfs"
 	"dfs/client/journal"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 )
 
+// inoField follows a change in the journal, once for each inode that it concerns. No Mutation has it, so older versions skip it.
+const inoField = 2000
+
 // JournalMutation returns an entry with a change, which the caller has to publish.
-func JournalMutation(j *journal.Journal, m *metapb.Mutation) *journal.Entry {
-	e := j.Take(proto.Size(m))
-	_, _ = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(e.Buffer[:0], m) // it has no text that could be invalid
+func JournalMutation(j *journal.Journal, m *metapb.Mutation, inos ...dfs.Ino) *journal.Entry {
+	e := j.Take(proto.Size(m) + len(inos)*(protowire.SizeTag(inoField)+protowire.SizeFixed64()))
+	b, _ := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(e.Buffer[:0], m) // it has no text that could be invalid
+	for _, ino := range inos {
+		b = protowire.AppendFixed64(protowire.AppendTag(b, inoField, protowire.Fixed64Type), uint64(ino))
+	}
 	e.Place()
 	return e
+}
+
+// JournaledInos returns the inodes of a change from the journal. An older version has noted none.
+func JournaledInos(m *metapb.Mutation) (inos []dfs.Ino) {
+	for b := m.ProtoReflect().GetUnknown(); len(b) > 0; {
+		field, kind, n := protowire.ConsumeField(b)
+		if n < 0 {
+			return nil
+		}
+		if field == inoField && kind == protowire.Fixed64Type {
+			ino, _ := protowire.ConsumeFixed64(b[n-protowire.SizeFixed64():])
+			inos = append(inos, dfs.Ino(ino))
+		}
+		b = b[n:]
+	}
+	return inos
 }
 
 // note keeps a change of names or attributes. The journal needs no commit, because it has the bytes.
@@ -21,7 +45,7 @@ func (c *Change) note(j *journal.Journal) {
 	if j == nil || c.Answered != nil {
 		return
 	}
-	c.entry = JournalMutation(j, c.Mutation)
+	c.entry = JournalMutation(j, c.Mutation, c.Inos...)
 	c.entry.Set(journal.ChangeSeq, 0)
 	c.entry.Set(journal.ChangeSession, uint64(c.Session.ID))
 	c.Receipt.Queue(c.entry, c.Mutation.GetCreate().GetIno())
