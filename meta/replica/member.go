@@ -81,6 +81,7 @@ func (n *Node) publish(s raft.SoftState) {
 	if old != nil && *old == next {
 		return
 	}
+	n.dropReads() // first, or it could fail the first read of the new term
 	n.mu.Lock()
 	n.changed.Wake()
 	n.mu.Unlock()
@@ -88,7 +89,6 @@ func (n *Node) publish(s raft.SoftState) {
 		return
 	}
 	n.logger.Info("raft", "term", term, "leading", next.Leading, "leader", next.Leader)
-	n.dropReads()
 	if old.Leading {
 		n.failWaiting(ErrUnknown)
 	}
