@@ -145,6 +145,13 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 	h.run(0, failsWith("dfs snapshot restore box/a --at s --yes", "s3-f-a")+"dfs snapshot restore box/.s3-f-a --at s --yes; grep good box/.s3-f-a; dfs snapshot restore box/a --at s --yes",
 		failsWith("dfs purge -r s3://box/a/ --yes", "final slash")+"dfs purge -r s3://box/a --yes; test ! -e .dfs-snapshots/s/box/a/b")
 	h.run(0, "dfs snapshot create both; rm -r box/a box/.s3-f-a; echo new >box/a; "+failsWith("dfs snapshot restore box/.s3-f-a --at both --yes", "S3 object of this name"))
+
+	h.run(0, "mkdir box/t; echo old >box/t/a; rm box/t/a; dfs trash set box/t off")
+	must(t, client.Put("box/t/a/b", nil))
+	must(t, client.Put("box/t/a", []byte("new")))
+	h.run(0, "rm -r box/t/a; dfs trash set box/t inherit; "+failsWith("dfs trash restore box/t/a", "S3 keys.*t/a")+"test ! -e box/t/a",
+		"rm box/t/.s3-f-a; "+failsWith("dfs trash restore box/t --all", "S3 keys.*t/a")+"test ! -e box/t/a; grep new box/t/.s3-f-a",
+		"rm box/t/.s3-f-a; dfs trash restore box/t/a; "+failsWith("dfs trash restore box/t/.s3-f-a", "S3 keys"))
 }
 
 func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {

@@ -445,6 +445,7 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 			}
 		}
 	}
+	u.spareObjects()
 	u.each(func(e *removed, _ string) bool {
 		if e.obstacle == "" {
 			u.stay++

@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"dfs"
 	"dfs/internal/cli"
 	"dfs/meta/leftout"
+	"dfs/object"
 	"dfs/proto/adminpb"
 )
 
@@ -18,6 +20,7 @@ type obstacle string
 
 const (
 	nameTaken obstacle = "not restored, because the names are taken: %v. Rename what has them, and restore each by its path"
+	keyTaken  obstacle = "not restored, because their S3 keys have other files, as .s3-f-a is for a: %v. Rename those, and restore each by its path"
 	ofOthers  obstacle = "not restored: files or folders of other users in %v. Their owners, whoever removed them, or root can restore them"
 	inDoubt   obstacle = "not restored, because a database may have finished with these journals: %v. If it was writing or had crashed when they were removed, restore each by its path before you open it"
 	notPut    obstacle = "not restored: %v"
@@ -29,6 +32,31 @@ func displaced(list ...*removed) []*removed {
 		e.obstacle, e.below = nameTaken, nil
 	}
 	return list
+}
+
+// spareObjects keeps the plan from giving an S3 key a second file. The one with the usual name would hide the escaped one.
+func (u *untrashing) spareObjects() {
+	files := map[string]*removed{}
+	u.each(func(e *removed, path string) bool {
+		if e.chosen && e.obstacle == "" && e.Mode&dfs.TypeMask == dfs.TypeFile {
+			files[path] = e
+		}
+		return e.chosen
+	})
+	for path, e := range files {
+		part, isKey := object.PartOf(e.name, dfs.TypeFile, "")
+		if !isKey || object.Name(part) != part {
+			continue
+		}
+		other := filepath.Join(filepath.Dir(path), part)
+		if other == path {
+			other = filepath.Join(filepath.Dir(path), object.Escaped(part))
+		}
+		hidesNewer := e.name == part && files[other] != nil && files[other].BornNanos > e.BornNanos
+		if info, err := u.g.paths.Stat(other); hidesNewer || err == nil && info.Mode().IsRegular() {
+			e.obstacle = keyTaken
+		}
+	}
 }
 
 func (u *untrashing) leave(why obstacle, path string) {
