@@ -523,6 +523,10 @@ func (u *untrashing) put(ctx context.Context, s step) (err error) {
 			next.from = filepath.Join(s.from, string(e.Name))
 			if err = moveOut(u.g.paths.near(next.from), u.g.paths.also(next.folder)); err == nil {
 				u.sum.Restored++
+			} else if why := obstacleOf(err); why != "" {
+				u.leave(why, next.from)
+				err = nil
+				continue
 			}
 		}
 		if err == nil && u.sum.Refused > 0 && !u.g.paths.exists(next.folder) {

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"dfs"
 	"dfs/internal/cli"
@@ -23,8 +25,26 @@ const (
 	keyTaken  obstacle = "not restored, because their S3 keys have other files, as .s3-f-a is for a: %v. Rename those, and restore each by its path"
 	ofOthers  obstacle = "not restored: files or folders of other users in %v. Their owners, whoever removed them, or root can restore them"
 	inDoubt   obstacle = "not restored, because a database may have finished with these journals: %v. If it was writing or had crashed when they were removed, restore each by its path before you open it"
+	elsewhere obstacle = "not restored, because their folder is in another subvolume today: %v. Take them out with mv"
+	denied    obstacle = "not restored, for lack of permission: %v. Restore them as root, and see lsattr"
+	overQuota obstacle = "not restored, because a quota is full: %v"
 	notPut    obstacle = "not restored: %v"
 )
+
+// obstacleOf is empty unless an error concerns only one entry, so that the others can still come back.
+func obstacleOf(err error) obstacle {
+	switch {
+	case errors.Is(err, syscall.EXDEV):
+		return elsewhere
+	case errors.Is(err, syscall.EDQUOT):
+		return overQuota
+	case errors.Is(err, fs.ErrPermission):
+		return denied
+	case errors.Is(err, fs.ErrExist):
+		return nameTaken
+	}
+	return ""
+}
 
 // displaced marks entries whose name something else has, or is about to get.
 func displaced(list ...*removed) []*removed {

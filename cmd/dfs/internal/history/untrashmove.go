@@ -88,7 +88,7 @@ func moveOut(entry, path string) error {
 	}
 	if !info.IsDir() {
 		if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err != nil {
-			return fmt.Errorf("%s: %w: take it out with mv", entry, err)
+			return fmt.Errorf("%s: %w", entry, err)
 		}
 		return nil
 	}
@@ -106,7 +106,7 @@ func moveOut(entry, path string) error {
 		err = copyXattrs(entry, path)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("%s cannot get its old permissions, so restore it as root: %w", path, err), os.Remove(path))
+		return errors.Join(fmt.Errorf("%s cannot get its old permissions: %w", path, err), os.Remove(path))
 	}
 	return os.Chmod(path, info.Mode())
 }
