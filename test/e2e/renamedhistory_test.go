@@ -33,6 +33,7 @@ func TestTrashRestoreNamesWhatStays(t *testing.T) {
 	h.run(0, "mkdir -m777 team team/d; touch team/d/mine team/d/other; chown 1001 team/d team/d/mine; rm -r team/d",
 		"mkdir -p c/d; touch c/d/f c/e c/g; rm -r c/*; touch c/d c/e; "+failsWith("dfs trash restore c --since 1h", "taken.*c/d.*c/e")+"test -e c/g",
 		"mkdir -p x/q x/z; dfs quota set x/q 1G; touch x/q/1 x/q/2 x/z/f; rm -r x/*; mkdir x/q; "+failsWith("dfs trash restore x --all", "subvolume.*q/1.*q/2")+"test -e x/z/f",
+		"mkdir -m700 w; touch w/secret; rm -r w; for f in f g; do mkdir w; touch w/$f; rm -r w; done; "+failsWith("dfs trash restore w --all", "not restored.*new readers.*w/secret")+"test -e w/f -a ! -e w/secret",
 		"mkdir e; touch e/f e/new e/g; mv e/new e/f; rm e/g; dfs trash restore e; test -e e/g",
 		"mkdir -p m/again/acl; touch m/again/acl/f; setfacl -m g::-,u:1002:rx m/again/acl; getfacl m/again/acl >acl; rm -r m; mkdir -p m/again",
 		"dfs trash restore m; test -e m/again/acl/f; getfacl m/again/acl | cmp - acl")

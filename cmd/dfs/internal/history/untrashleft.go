@@ -28,6 +28,7 @@ const (
 	elsewhere obstacle = "not restored, because their folder is in another subvolume today: %v. Take them out with mv"
 	denied    obstacle = "not restored, for lack of permission: %v. Restore them as root, and see lsattr"
 	overQuota obstacle = "not restored, because a quota is full: %v"
+	exposed   obstacle = "not restored, because they would be open to new readers, whom their removed folders kept out: %v. End that access first, or add --allow-new-readers"
 	notPut    obstacle = "not restored: %v"
 )
 

@@ -19,11 +19,13 @@ import (
 
 // This file takes entries of a removed folder into the folder that has its path today.
 
-// checkReaders refuses a step whose folder admits somebody whom the removed one kept out. top is the mountpoint.
-func (s step) checkReaders(paths anchors, top string) error {
+// checkStep refuses a step whose folder admits somebody whom the removed one kept out. A further round comes too late to
+// refuse the command, so it leaves these entries out.
+func (u *untrashing) checkStep(s step) error {
 	if s.from == "" {
 		return nil
 	}
+	paths, top := u.g.paths, u.g.Mount.Point
 	then, thenErr := gatesUp(paths, s.from, top)
 	now, nowErr := gatesUp(paths, s.folder, top)
 	for _, e := range s.entries {
@@ -34,7 +36,10 @@ func (s step) checkReaders(paths anchors, top string) error {
 		if err = cmp.Or(err, thenErr, nowErr); err != nil {
 			return err
 		}
-		if who := access.NewReader(then, now, target); who != "" {
+		if who := access.NewReader(then, now, target); who != "" && u.again {
+			e.chosen = false
+			u.leave(exposed, filepath.Join(s.folder, e.name))
+		} else if who != "" {
 			return refuseReaders(filepath.Join(s.folder, e.name), who+", whom its removed folder kept out")
 		}
 	}

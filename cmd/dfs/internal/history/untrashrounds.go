@@ -14,7 +14,7 @@ import (
 // checkReaders refuses a plan that gives files to new readers.
 func (u *untrashing) checkReaders() (err error) {
 	for i := 0; err == nil && i < len(u.steps) && !u.newReaders; i++ {
-		err = u.steps[i].checkReaders(u.g.paths, u.g.Mount.Point)
+		err = u.checkStep(u.steps[i])
 	}
 	return err
 }
