@@ -18,6 +18,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/lease"
 	"dfs/meta/query"
+	"dfs/object"
 	"dfs/proto/adminpb"
 )
 
@@ -65,6 +66,7 @@ type namePair struct {
 	same     bool       // meta.Unchanged; without old: the snapshot leaves it out
 	taken    bool       // a file of today has the name, so the copy gets another one first
 	layout   dfs.Layout // of the old file's bytes, which a conversion may have moved; 0: it has none
+	hides    string     // see hiddenBy
 }
 
 // spare is the name of the copy until it is whole. A second restore finds what an interrupted one has left by it.
@@ -200,9 +202,29 @@ func (r *recovery) find(folder dfs.Ino, page []namePair) error {
 			if err = r.compare(v, p); err != nil {
 				return err
 			}
+			if p.hides, err = hiddenBy(v, folder, p); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
+}
+
+// hiddenBy returns the escaped name of an S3 object that chattr protects, if the old file would take its key.
+func hiddenBy(v meta.View, folder dfs.Ino, p *namePair) (string, error) {
+	if !p.old.IsFile() || p.now.IsFile() || object.IsEscaped(p.name) {
+		return "", nil
+	}
+	dir, err := v.GetAttr(folder)
+	if err != nil || dir.Flags&dfs.FlagAside == 0 {
+		return "", meta.FailureOf(err)
+	}
+	name := object.Escaped(p.name)
+	aside, err := v.Lookup(unchecked, folder, name)
+	if !aside.IsFile() || aside.Flags&dfs.FlagAside != 0 || cmp.Or(access.MayChange(&aside, access.Alters), access.MayChange(&dir, access.Alters)) == nil {
+		return "", meta.FailureOf(err)
+	}
+	return name, nil
 }
 
 // compare finds out whether a name differs, and what its copy needs.
@@ -414,10 +436,10 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 // spareProtected leaves a name out if the state would refuse its change. A copy that cannot take its place would stay behind.
 func (r *recovery) spareProtected(dir *dfs.Attr, p *namePair) {
 	folders := p.old.IsDir() && p.now.IsDir()
-	if p.same || access.MayChange(&p.now, access.Alters) == nil && (folders || access.MayChange(dir, p.now.Ino == 0) == nil) {
+	if p.same || p.hides == "" && access.MayChange(&p.now, access.Alters) == nil && (folders || access.MayChange(dir, p.now.Ino == 0) == nil) {
 		return
 	}
-	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", path.Join(r.at.path, p.name), dfs.EPERM))
+	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", path.Join(r.at.path, cmp.Or(p.hides, p.name)), dfs.EPERM))
 	if !folders {
 		p.old, p.same = dfs.Attr{}, true
 	}

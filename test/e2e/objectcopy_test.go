@@ -67,12 +67,15 @@ func TestNoCopyOverAPublicObjectIsPublic(t *testing.T) {
 func TestNoFileHidesAnObjectThatItsMakerMayNotRemove(t *testing.T) {
 	h := newHistory(t)
 	_, client := h.localS3(t)
+	h.run(0, "echo old >box/a; dfs snapshot create s; rm box/a")
 	must(t, client.Put("box/a/b", nil))
 	must(t, client.Put("box/a", []byte("kept")))
 	h.run(0, "chmod 1777 box; rm -r box/a")
 	h.run(1002, "cd box; touch own; "+failsWith("touch a", "not permitted")+failsWith("ln own a", "not permitted")+failsWith("mv own a", "not permitted"),
 		"cd box; "+failsWith("dfs clone own a", "not permitted")+"rm own; "+failsWith("mv .dfs-trash/own a", "not permitted"))
-	h.run(0, "chattr +i box/.s3-f-a; "+failsWith("touch box/a", "not permitted")+"chattr -i box/.s3-f-a; touch box/a")
+	h.run(0, "chattr +i box/.s3-f-a; "+failsWith("touch box/a", "not permitted"),
+		failsWith("dfs snapshot restore box/a --at s --yes", "s3-f-a")+failsWith("dfs snapshot restore box --at s --yes", "s3-f-a.*immutable")+"test ! -e box/a",
+		"chattr -i box/.s3-f-a; touch box/a")
 }
 
 func TestTagsOfOlderDataDenyAndAllowNothing(t *testing.T) {

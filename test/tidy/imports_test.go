@@ -68,7 +68,7 @@ var table = []row{
 	{"meta/duty", ". meta meta/row meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta/query meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
-	{"meta/history", ". meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
+	{"meta/history", ". object meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/rewrite", ". internal/redundancy meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
 	{"meta/certs", ". meta/guard auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
