@@ -64,8 +64,8 @@ groups:
         for: 900s
         labels: {}
         annotations:
-          description: The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader's disk, so a slow leader hands over to a faster master.
-          next: check its disk, and what else uses it
+          description: 'The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader''s disk, so a slow leader hands over to a faster master. As a note: its answers often reach the leader late.'
+          next: check its disk, and what else uses it; for a note, check the load and the links of both machines
           summary: The disk of a master takes much longer for a sync than that of another master, or over a second
       - alert: DfsPeerUnreachable
         expr: (max by (job, code, severity) (dfs_health_reasons{code="PEER_UNREACHABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="PEER_UNREACHABLE"}[1m]))) > 0
@@ -184,9 +184,9 @@ groups:
         for: 900s
         labels: {}
         annotations:
-          description: The disks of a chunk server are much slower than those of other servers. Programs use the other servers where they can, and this one restores later what it missed.
-          next: check its disks, and what else uses them
-          summary: The disks of a chunk server are much slower than those of other servers
+          description: The disks of a chunk server are much slower than those of other servers, or (as a note) writers find it late again and again. Programs use the other servers where they can, and this one restores later what it missed.
+          next: check its disks, what else uses them, and its link
+          summary: The disks of a chunk server are much slower than those of other servers, or (as a note) writers find it late again and again
       - alert: DfsDiskHung
         expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_HUNG"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_HUNG"}[1m]))) > 0
         for: 180s
