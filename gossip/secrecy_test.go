@@ -36,7 +36,10 @@ func TestProtectionChangesWithoutLoss(t *testing.T) {
 			}
 			nodes = append(nodes, n)
 		}
-		time.Sleep(time.Second)
+		// News of a join can miss a member, which then learns it in a full exchange.
+		for _, n := range nodes {
+			waitFor(t, "all have met", func() bool { return sees(n) == len(nodes) })
+		}
 		watch := func(what string, d time.Duration) {
 			t.Helper()
 			for range d / (100 * time.Millisecond) {

@@ -29,7 +29,7 @@ const (
 // Config is what a Table needs of its leader.
 type Config struct {
 	SessionTTL time.Duration
-	Most       int              // leases of all sessions; 0: any number
+	Most       int              // leases of all sessions at which new reads wait; 0: any number
 	Rules      func() dfs.Rules // what the cluster has begun to use
 	// AwaitSteps waits until no change of the inodes is between its first and its last step.
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
