@@ -120,12 +120,18 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	for ino, f := range e.left.Files {
 		group.Go(func() error {
 			defer e.unpin(f)
-			f.Exposed = valid != 0 && fs.cfg.Clock() > valid && f.Lease == nil
-			f.Evicted = f.Exposed && (evicted || f.Flags&journal.FileLocked != 0 && len(f.Held) == 0)
-			if late {
-				e.checkPages(ctx, ino, f)
+			if valid != 0 && fs.cfg.Clock() > valid {
+				f.Expire(evicted)
 			}
-			err := cmp.Or(e.rewrite(ctx, ino, f), e.restore(ctx, ino, f))
+			in := fs.use(ino)
+			defer in.release()
+			in.mu.Lock()
+			in.lostLocks.Used = f.WasLocked()
+			in.mu.Unlock()
+			if late {
+				e.checkPages(ctx, in, f)
+			}
+			err := cmp.Or(e.rewrite(ctx, in, f), e.restore(ctx, in, f))
 			switch {
 			case err == nil:
 			case errors.Is(err, dfs.ENOENT) || errors.Is(err, dfs.ESTALE):
@@ -215,7 +221,7 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 var errOvertaken = fmt.Errorf("another client has changed the file since: %w", dfs.EIO)
 
 // rewrite makes the bytes of a file dirty again. The old session has ended, so the leader has all that was synced.
-func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *estate.File) error {
+func (e *Estate) rewrite(ctx context.Context, in *inode, left *estate.File) error {
 	if len(left.Written) == 0 {
 		return nil
 	}
@@ -224,8 +230,6 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *estate.File) er
 	}
 	ctx, cancel := e.fs.life.Bound(ctx)
 	defer cancel()
-	in := e.fs.use(ino)
-	defer in.release()
 	e.fs.grants.Uncovered.Store(true)
 	return in.writeLeft(ctx, left)
 }
@@ -273,12 +277,10 @@ func (in *inode) writeLeft(ctx context.Context, left *estate.File) (err error) {
 }
 
 // restore takes over the stores in mappings that were waiting for a lease.
-func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *estate.File) error {
+func (e *Estate) restore(ctx context.Context, in *inode, left *estate.File) error {
 	if len(left.Stored) == 0 {
 		return nil
 	}
-	in := e.fs.use(ino)
-	defer in.release()
 	for _, x := range left.Stored {
 		both := x.Bytes()
 		s := data.Stored{Off: int64(x.Get(journal.WrittenOff)), Data: both[:min(x.Get(journal.StoredLen), uint64(len(both)))]}
@@ -297,13 +299,11 @@ func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *estate.File) er
 }
 
 // checkPages is inode.checkPages for the pages that the last process gave the kernel, if its leases have expired.
-func (e *Estate) checkPages(ctx context.Context, ino dfs.Ino, left *estate.File) {
+func (e *Estate) checkPages(ctx context.Context, in *inode, left *estate.File) {
 	if left.Writer == 0 || left.Lease != nil {
 		return
 	}
-	in := e.fs.use(ino)
-	defer in.release()
-	if attr, err := e.fs.GetAttr(ctx, ino); err != nil || !left.Follows(&attr) {
+	if attr, err := e.fs.GetAttr(ctx, in.ino); err != nil || !left.Follows(&attr) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.overtakePages()

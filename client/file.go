@@ -36,8 +36,12 @@ type File struct {
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
 	striping predict.Striping          // in.writing guards it
 	callEnd  int64                     // of the call that has begun under a stripe lease; 0: none has
-	beheaded bool                      // the head of its last append is lost, and the program will try the rest again; in.writing guards it
-	appended int64                     // where the last append through it ended; in.writing guards it
+
+	// The last append through it; in.writing guards these.
+	appended   int64  // where it ended
+	headed     bool   // a further part may follow
+	headLosses uint64 // data.File.ErrSeq before it
+	beheaded   bool   // it was refused because its head is lost, and the program will try the rest again
 
 	lockLosses uint64 // locks.Lost.Losses at its open or its last lock; in.mu guards it
 

@@ -23,11 +23,11 @@ func (fs *FS) pin(ctx context.Context, in *inode) (*lease.Entry, error) {
 	}
 	for {
 		l.Mu.Lock()
-		n := l.Entry(in.ino)
+		n, valid := l.Entry(in.ino), l.Valid()
 		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
 		// queue behind clients that wait for this write.
-		keeps := n != nil && n.Writes() && (!l.Valid() || n.Busy > 0 && !n.Recalled()) && fs.link.Revocation() == nil && l.KeepForPart(n)
-		here := !keeps && n != nil && n.Mode() == lease.Exclusive && (!n.Recalled() || n.Parts != nil) && l.Valid()
+		keeps := n != nil && n.Writes() && (!valid || n.Busy > 0 && !n.Recalled()) && fs.link.Revocation() == nil && l.KeepForPart(n)
+		here := !keeps && n != nil && n.Mode() == lease.Exclusive && (!n.Recalled() || n.Parts != nil) && valid
 		if here && n.Busy > 0 {
 			// The leader is making a change for this client, which needs no recall.
 			err := l.WaitLocked(ctx)
@@ -90,17 +90,7 @@ func (fs *FS) acquire(ctx context.Context, in *inode, stripes *metapb.Stripes) (
 }
 
 // EndWrite says that no further part of this File's last write comes.
-func (f *File) EndWrite() { f.in.endParts(f) }
-
-// endParts ends the wait for the next part of a write by a File; nil: by any.
-func (in *inode) endParts(by *File) {
-	l := in.fs.leases
-	l.Mu.Lock()
-	defer l.Mu.Unlock()
-	if n := l.Entry(in.ino); n != nil && n.Parts != nil && (by == nil || n.Parts.By == by) {
-		n.Parts = nil
-	}
-}
+func (f *File) EndWrite() { f.in.fs.leases.EndParts(f, f.in.ino) }
 
 // isSoleWriter reports whether the client has had the exclusive lease since the last commit of the
 // file, and has no changes queued for it except commits.

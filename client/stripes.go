@@ -29,7 +29,7 @@ func (f *File) pin(ctx context.Context, part data.Span, w *WriteOptions) (n *lea
 	}
 	if f.callEnd = 0; n == nil && err == nil {
 		if in.striped() {
-			in.endParts(nil) // the leader recalls that lease first
+			in.fs.leases.EndParts(nil, in.ino) // the leader recalls that lease first
 		}
 		return in.fs.pin(ctx, in)
 	}

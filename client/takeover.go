@@ -41,7 +41,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 			files[i].fence(0)
 		}
 		if e := fs.estate.Load(); e != nil && o.Flags&flagAccess != flagRead {
-			e.left.File(o.Ino).Writer = o.Handle
+			e.left.File(o.Ino).Writer, files[i].headed = o.Handle, e.heir.Writing != nil
 		}
 	}
 	ctx, cancel := fs.life.Bound(ctx)

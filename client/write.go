@@ -71,7 +71,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		return 0, err
 	}
 	if w.Begins {
-		in.endParts(nil)
+		in.fs.leases.EndParts(nil, in.ino)
 	}
 	if w.Direct {
 		in.fs.kernel.Disown(in.ino) // the kernel may read and keep old bytes meanwhile
@@ -122,7 +122,6 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 	in := f.in
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
-	losses := f.headLosses(&w)
 	bounded, cancel := in.fs.life.Bound(ctx)
 	held, err := f.pin(bounded, data.Span{From: off, To: off + int64(len(p))}, &w)
 	cancel()
@@ -134,7 +133,7 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 		f.dropFalseHole(ctx, off)
 	}
 	var spent *quota.Grant
-	if err = cmp.Or(f.checkHead(&w, losses), in.mayChange(access.Change(w.Append))); err == nil && held.Stripes == nil {
+	if err = in.mayChange(access.Change(w.Append)); err == nil && held.Stripes == nil {
 		err = in.applyStores(ctx)
 	}
 	if err == nil {

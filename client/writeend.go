@@ -13,7 +13,12 @@ import (
 // append is write at the end of the file. off is where the kernel takes that to be.
 func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
-	end, r := f.KnownSize(), receipt.Of(ctx)
+	in.mu.Lock()
+	end, losses, r := in.size(), in.data.ErrSeq, receipt.Of(ctx)
+	in.mu.Unlock()
+	if err := f.checkHead(&w, len(p), losses); err != nil {
+		return 0, false, err
+	}
 	r.Append(in.ino, end)
 	defer r.Become(receipt.Done)
 	n, kill, err = f.write(ctx, held, p, end, w.KillSuid)
@@ -38,21 +43,12 @@ func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int6
 	return n, kill, err
 }
 
-// headLosses counts the lost writes of the file, if w may be a later part of an append.
-func (f *File) headLosses(w *WriteOptions) uint64 {
-	if !w.Append || w.Begins || w.GoesOn == nil {
-		return 0
-	}
-	f.in.mu.Lock()
-	defer f.in.mu.Unlock()
-	return f.in.data.ErrSeq
-}
-
-// checkHead refuses the rest of an append whose head was lost while it waited for a lease. The program then sees a short
-// write, so its next try fails too. Otherwise half a record would follow those of other clients.
-func (f *File) checkHead(w *WriteOptions, losses uint64) error {
+// checkHead refuses the rest of an append whose head is lost. The program then sees a short write, so its next try fails too.
+// Otherwise half a record would follow those of other clients. losses is data.File.ErrSeq, and n the length of this part.
+func (f *File) checkHead(w *WriteOptions, n int, losses uint64) error {
 	again := f.beheaded
-	if f.beheaded = f.headLosses(w) != losses; f.beheaded || again {
+	f.beheaded = f.headed && losses != f.headLosses && !w.Begins && (w.Length == nil || w.Length() != int64(n))
+	if f.headed, f.headLosses = w.GoesOn != nil, losses; f.beheaded || again {
 		return dfs.EIO
 	}
 	return nil

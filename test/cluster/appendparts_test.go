@@ -94,19 +94,25 @@ func TestRestOfAnAppendGoesWithItsLostHead(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		a, w := c.cuttable(t, "A")
 		b := user{t, "B", c.Client()}
-		ino := b.create(dfs.RootIno, "f")
-		b.ok("sync", b.fs.Sync(t.Context()))
-		mine, other := a.open(ino, oRDWR|oAppend), b.open(ino, oRDWR|oAppend)
-		part := func(text string) error {
-			return errorOf(mine.WritePart(t.Context(), []byte(text), 0, func() bool { return true }))
+		for name, next := range map[string]struct {
+			after time.Duration
+			call  int64 // its length
+		}{"the rest waits": {0, 8}, "the rest comes late": {time.Minute, 8}, "a new call": {0, 4}} {
+			ino := b.create(dfs.RootIno, name)
+			b.ok("sync", b.fs.Sync(t.Context()))
+			mine, other := a.open(ino, oRDWR|oAppend), b.open(ino, oRDWR|oAppend)
+			options := client.WriteOptions{Append: true, GoesOn: func() bool { return true }, Length: func() int64 { return next.call }}
+			part := func(text string) error { return errorOf(mine.WriteWith(t.Context(), []byte(text), 0, options)) }
+			c.ok(part("head"))
+			w.cut(false)
+			b.syncs(other, []byte("other "), 0)
+			time.AfterFunc(time.Second, w.mend)
+			if time.Sleep(next.after); next.call > 4 {
+				a.want(name, part("tail"), dfs.EIO)
+				a.want(name+", again", part("tail"), dfs.EIO)
+			}
+			a.ok(name, part("next"))
+			b.holds(other, []byte("other next"))
 		}
-		c.ok(part("head"))
-		w.cut(false)
-		b.syncs(other, []byte("other "), 0)
-		time.AfterFunc(time.Second, w.mend)
-		a.want("the rest", part("tail"), dfs.EIO)
-		a.want("its second try", part("tail"), dfs.EIO)
-		c.ok(part("next"))
-		b.holds(other, []byte("other next"))
 	})
 }

@@ -115,3 +115,28 @@ func TestWriteUnderAReleasedLockDoesNotOutliveItsSession(t *testing.T) {
 		b.holds(g, []byte("0"))
 	})
 }
+
+func TestWriteUnderAnInheritedLockDoesNotOutliveItsSession(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		lock := func(f *client.File, typ dfs.LockType) error {
+			return f.SetLock(t.Context(), dfs.Lock{Kind: dfs.LockFile, Type: typ, Owner: 1, End: dfs.LockEnd}, true)
+		}
+		f, _, err := s.fs.Create(t.Context(), root, dfs.RootIno, "counter", 0o644, oRDWR)
+		c.ok(err)
+		f.SetHandle(1)
+		c.ok(lock(f, dfs.LockAlone))
+		s.syncs(f, []byte("0"), 0)
+		f = s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Locked: true, Handle: 1}})()[0]
+		defer f.Release()
+		s.write(f, []byte("1"), 0)
+		c.ok(lock(f, dfs.Unlocked))
+		s.wire.cut(false)
+		g := b.open(f.Ino(), oRDWR)
+		c.ok(lock(g, dfs.LockAlone))
+		b.holds(g, []byte("0"))
+		s.wire.mend()
+		s.want("fsync", f.Fsync(t.Context(), false), dfs.EIO)
+		b.holds(g, []byte("0"))
+	})
+}

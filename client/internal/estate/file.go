@@ -20,11 +20,21 @@ type File struct {
 	Writer   uint64           // the handle of a File that is open for writing; 0: none is
 	Lease    *Inherited       // nil: none
 	locks    *journal.Entry   // nil: it has none
-	Exposed  bool             // its lease has expired, so a change of its attributes may be another client's
-	Evicted  bool             // and an admin may have counted on the loss of its bytes
+	exposed  bool             // its lease has expired, so a change of its attributes may be another client's
+	tooLate  bool             // and others may have counted on the loss of its bytes
 	undone   bool             // it has lost a change
 	Held     dfs.Locks
 	Heir     *session.Session // that has got the locks from the old one; nil: none has
+}
+
+// WasLocked reports whether programs have locked the file, even if they have unlocked it since.
+func (left *File) WasLocked() bool { return left.Flags&journal.FileLocked != 0 || len(left.Held) > 0 }
+
+// Expire notes that the leases of the last process have expired. Its bytes must not come late if an admin has evicted
+// it, or if they were written under a lock that another client may have by now.
+func (left *File) Expire(evicted bool) {
+	left.exposed = left.Lease == nil
+	left.tooLate = left.exposed && (evicted || left.WasLocked() && len(left.Held) == 0)
 }
 
 // Times returns the times that programs have seen since the last write. Later ones would make an old result look up to date.
@@ -50,11 +60,11 @@ func (left *File) Follows(attr *dfs.Attr) bool {
 	if left.Lease != nil && left.Lease.Unbroken {
 		return true
 	}
-	if left.Evicted {
+	if left.tooLate {
 		return false
 	}
 	written, mtime := cmp.Or(attr.Written, attr.Change), journal.Nanos(attr.Mtime)
-	if left.Exposed {
+	if left.exposed {
 		written = attr.Change
 	}
 	submitted := slices.ContainsFunc(left.Written, (*journal.Entry).Placed)

@@ -36,12 +36,13 @@ func (l *Table) KeepForPart(n *Entry) bool {
 	return n.Parts != nil
 }
 
-// EndParts notes a program's change of some inodes, which the kernel allows only after their writes have ended.
-func (l *Table) EndParts(inos []dfs.Ino) {
+// EndParts ends the wait for the next part of a write by an open file; nil: by any. A program's other changes of an inode end
+// it too, because the kernel allows them only after its writes have ended.
+func (l *Table) EndParts(by any, inos ...dfs.Ino) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	for _, ino := range inos {
-		if n := l.inodes[ino]; n != nil {
+		if n := l.inodes[ino]; n != nil && n.Parts != nil && (by == nil || n.Parts.By == by) {
 			n.Parts = nil
 		}
 	}

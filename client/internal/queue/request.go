@@ -40,9 +40,9 @@ func (q *Queue) Request(ctx context.Context, inos []dfs.Ino, build func(ctx cont
 		m, err := build(ctx, s)
 		if err == nil {
 			if c := m.GetCopyRange(); c != nil { // a program may be writing its source
-				q.leases.EndParts([]dfs.Ino{dfs.Ino(c.To)})
+				q.leases.EndParts(nil, dfs.Ino(c.To))
 			} else {
-				q.leases.EndParts(inos)
+				q.leases.EndParts(nil, inos...)
 			}
 			var reply *metapb.MutateReply
 			reply, alone, err = q.MutateAlone(ctx, s, m, append(q.on.AlsoWants(m), inos...), losses)
