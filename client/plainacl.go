@@ -13,10 +13,11 @@ import (
 // setPlainACL sets such an ACL as a chmod in memory, and reports whether it could. The leader gets an inode that has an ACL
 // to drop, or further bits to keep.
 func setPlainACL(ctx context.Context, fs *FS, cred dfs.Cred, ino dfs.Ino, value []byte) bool {
-	mode, ok := access.ModeOfACL(value)
-	if !ok {
+	list, err := access.ParseACL(value)
+	if err != nil || !list.Minimal() {
 		return false
 	}
+	mode, ok := list.Mode(), false
 	set, at := &SetAttr{Mode: &mode}, fs.leases.Now()
 	var attr dfs.Attr
 	plain := func() bool {
