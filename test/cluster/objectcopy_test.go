@@ -107,10 +107,12 @@ func TestEditOfAnObjectDoesNotSurpriseItsMount(t *testing.T) {
 		tree := c.bucketFolder(u.fs)
 		c.ok(g.put("k", "text"))
 		u.copies(tree, "k", "copy", "BTX")
-		f, err := tree.OpenFile("copy", oRDWR, 0)
-		c.ok(err)
-		c.ok(cmp.Or(errorOf(f.Write([]byte("n"))), f.Close()))
-		u.set(u.inBucket("copy").Ino, client.SetAttr{Mtime: &dfs.Time{Sec: 7}})
+		for _, name := range []string{"copy", "k"} {
+			f, err := tree.OpenFile(name, oRDWR, 0)
+			c.ok(err)
+			c.ok(cmp.Or(errorOf(f.Write([]byte("n"))), f.Close()))
+			u.set(u.inBucket(name).Ino, client.SetAttr{Mtime: &dfs.Time{Sec: 7}})
+		}
 		c.ok(tree.Sync())
 		is(u, "mismatches", u.fs.Stats().Surprises, 0)
 	})

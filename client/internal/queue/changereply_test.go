@@ -22,6 +22,7 @@ func TestOnlyReadsMayDifferFromWhatWasExpected(t *testing.T) {
 		{"a read that the client sent before the change", chmod, func(a *dfs.Attr) { a.Atime = at(20) }, true},
 		{"a read that the client sent after the change", chmod, func(a *dfs.Attr) { a.Atime = at(40) }, true},
 		{"another mode", chmod, func(a *dfs.Attr) { a.Mode = 0o100400 }, false},
+		{"an extended attribute", chmod, func(a *dfs.Attr) { a.XattrBytes = 7 }, false},
 		{"one change more", chmod, func(a *dfs.Attr) { a.Change++ }, false},
 		{"a read after atime was set", utimens, func(a *dfs.Attr) { a.Atime = at(40) }, true},
 		{"another atime than was set", utimens, func(a *dfs.Attr) { a.Atime = at(20) }, false},

@@ -102,10 +102,11 @@ func (q *Queue) disagreed(m mismatch) error {
 func (c *Change) expected(got dfs.Attr) bool {
 	want := *c.Attr
 	want.Written = got.Written
-	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside) // only the leader has the marks of S3
-	if want.IsFile() {                                                        // an edit of an object removes attributes, and adds some
+	// An edit of an object, or of a copy of one, adds and removes attributes. The client does not know their names.
+	if want.IsFile() && (want.XattrBytes > 0 || want.Flags&dfs.FlagObject != 0) {
 		want.XattrBytes = got.XattrBytes
 	}
+	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside) // only the leader has the marks of S3
 	if s := c.Mutation.GetSetAttr(); s == nil || s.Atime == nil && !s.AtimeNow {
 		want.Atime = got.Atime
 	} else {
