@@ -317,6 +317,11 @@ func (tx *tx) putName(dir *row.Inode, o occupant, part string) error {
 
 // mayOutdo refuses a new file that would replace an object which the caller may not remove. See outdo.
 func (tx *tx) mayOutdo(dir *row.Inode, name string, mode uint32) error {
+	return tx.outdoVerdict(dir, name, mode, nil)
+}
+
+// outdoVerdict is mayOutdo with a verdict for an object that the caller may remove.
+func (tx *tx) outdoVerdict(dir *row.Inode, name string, mode uint32, taken error) error {
 	if !dir.S3.Aside || mode&dfs.TypeMask != dfs.TypeFile || object.IsEscaped(name) || tx.memo.level < TrustLevel {
 		return nil
 	}
@@ -327,7 +332,7 @@ func (tx *tx) mayOutdo(dir *row.Inode, name string, mode uint32) error {
 	if access.Sticks(&dir.Attr, &old.Attr, &tx.c.Cred) {
 		return dfs.EPERM
 	}
-	return cmp.Or(tx.v.mayChange(dir, access.Alters), tx.v.mayChange(old, access.Alters))
+	return cmp.Or(tx.v.mayChange(dir, access.Alters), tx.v.mayChange(old, access.Alters), taken)
 }
 
 // outdo follows a new entry of a folder. A file from a mount replaces the object that has stood aside under the escaped name.

@@ -278,7 +278,7 @@ func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
 	}
 	var rep Reply
 	if err == nil {
-		rep, err = tx.untrash(in, o.NewParent, o.NewName, false)
+		rep, err = tx.untrash(in, o.NewParent, o.NewName, false, o.Flags == 0)
 	}
 	if to, _ := tx.v.InodeRow(o.NewParent); err == dfs.EXDEV && to != nil { // the refusal has just read it
 		err = cmp.Or(tx.expectCopy(in, to, o.NewName), err)
@@ -312,14 +312,17 @@ func (o *Untrash) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	return tx.untrash(in, t.Folder, t.Name, true)
+	return tx.untrash(in, t.Folder, t.Name, true, false)
 }
 
 // untrash gives an inode of the trash a free name. home says that it was in this folder, which may have become an area since.
-func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home bool) (Reply, error) {
+// Without replaces, the S3 key of the name must be free too.
+func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home, replaces bool) (Reply, error) {
 	parent, b, err := tx.freeName(folder, name, in.IsDir())
-	if err == nil {
+	if err == nil && replaces {
 		err = tx.mayOutdo(parent, name, in.Mode)
+	} else if err == nil {
+		err = tx.outdoVerdict(parent, name, in.Mode, dfs.EEXIST)
 	}
 	if err != nil {
 		return Reply{}, err

@@ -108,7 +108,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(),
 			})
-		} else if taken, _ := query.HadName(v, folder, e.Name); err == nil && !taken && e.Shown == e.Name {
+		} else if err == nil && isMissed(v, &e) {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})
 		}
 	}
@@ -119,6 +119,17 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 		out.Removing, err = removingIn(v, folder)
 	}
 	return out, err
+}
+
+// isMissed is false for a mere older version. A folder with entries is more than that, whatever has its name since.
+func isMissed(v meta.View, e *meta.TrashEntry) bool {
+	if e.Mode == dfs.TypeDir {
+		if below, err := v.Trash(e.Ino, 0, 1); err != nil || len(below) > 0 {
+			return true
+		}
+	}
+	taken, _ := query.HadName(v, e.Folder, e.Name)
+	return !taken && e.Shown == e.Name
 }
 
 // removingIn names the trees that jobs have taken from a folder, and which may have trash.
