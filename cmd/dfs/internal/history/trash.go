@@ -94,7 +94,7 @@ func newTrashSet(g *verbs) *cobra.Command {
 }
 
 // eachFolder calls fn for a folder and those below it that the user may read. It lists each after fn.
-func (gaps *trashGaps) eachFolder(ctx context.Context, paths anchors, top string, fn func(folder string) error) error {
+func (gaps *trashGaps) eachFolder(ctx context.Context, paths fs.FS, top string, fn func(folder string) error) error {
 	return fs.WalkDir(paths, top, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			err = fn(path)

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"syscall"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/meta/leftout"
 	"dfs/object"
@@ -28,9 +30,12 @@ const (
 	elsewhere obstacle = "not restored, because their folder is in another subvolume today: %v. Take them out with mv"
 	denied    obstacle = "not restored, for lack of permission: %v. Restore them as root, and see lsattr"
 	overQuota obstacle = "not restored, because a quota is full: %v"
-	exposed   obstacle = "not restored, because they would be open to new readers, whom their removed folders kept out: %v. End that access first, or add --allow-new-readers"
-	notPut    obstacle = "not restored: %v"
+	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
+	notPut    obstacle = "not restored: %v. Restore each by its path"
 )
+
+// exposed takes the readers, and gives an obstacle.
+const exposed = "not restored, because they would be open to new readers (%s), whom their removed folders kept out: %%v. End that access first, or add --allow-new-readers"
 
 // obstacleOf is empty unless an error concerns only one entry, so that the others can still come back.
 func obstacleOf(err error) obstacle {
@@ -47,45 +52,103 @@ func obstacleOf(err error) obstacle {
 	return ""
 }
 
-// displaced marks entries whose name something else has, or is about to get.
-func displaced(list ...*removed) []*removed {
-	for _, e := range list {
-		e.obstacle, e.below = nameTaken, nil
-	}
-	return list
-}
-
-// spareObjects keeps the plan from giving an S3 key a second file. The one with the usual name would hide the escaped one.
-func (u *untrashing) spareObjects() {
-	files := map[string]*removed{}
-	u.each(func(e *removed, path string) bool {
-		if e.chosen && e.obstacle == "" && e.Mode&dfs.TypeMask == dfs.TypeFile {
-			files[path] = e
+// sift takes out of the plan what must not come back. A dry run also foresees what the user's rights refuse.
+func (u *untrashing) sift() (failure error) {
+	out := map[string]bool{}
+	u.back = slices.DeleteFunc(u.back, func(e *removed) bool {
+		if out[e.path] = out[filepath.Dir(e.path)] || failure != nil; out[e.path] {
+			return true
 		}
-		return e.chosen
+		why, err := u.obstacleTo(e)
+		if why = cmp.Or(obstacleOf(err), why); why == "" {
+			failure = err
+			return false
+		}
+		u.leave(why, e.path)
+		out[e.path] = true
+		return true
 	})
-	for path, e := range files {
-		part, isKey := object.PartOf(e.name, dfs.TypeFile, "")
-		if !isKey || object.Name(part) != part {
-			continue
-		}
-		other := filepath.Join(filepath.Dir(path), part)
-		if other == path {
-			other = filepath.Join(filepath.Dir(path), object.Escaped(part))
-		}
-		hidesNewer := e.name == part && files[other] != nil && files[other].BornNanos > e.BornNanos
-		if info, err := u.g.paths.Stat(other); hidesNewer || err == nil && info.Mode().IsRegular() {
-			e.obstacle = keyTaken
-		}
-	}
+	return failure
 }
 
-func (u *untrashing) leave(why obstacle, path string) {
-	if u.left == nil {
-		u.left = map[obstacle][]string{}
+func (u *untrashing) obstacleTo(e *removed) (obstacle, error) {
+	if u.sharesKey(e) {
+		return keyTaken, nil
 	}
-	u.left[why] = append(u.left[why], path)
+	if !u.dryRun && (e.home || u.newReaders) || e.home && u.user.UID == 0 {
+		return "", nil
+	}
+	own, err := u.gate(e.path, e)
+	var then, now []access.Gate // from the entry's folder upwards
+	for path, in := e.path, e.in; err == nil && len(path) > len(u.top); {
+		path = filepath.Dir(path)
+		was, wasErr := u.gate(path, in)
+		is, isErr := u.gate(path, u.gets[path])
+		if d := u.gets[path]; d != nil && !d.home && u.user.UID != 0 { // see moveOut
+			is.UID = u.user.UID
+		}
+		if then, now, err = append(then, was), append(now, is), cmp.Or(wasErr, isErr); in != nil {
+			in = in.in
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	if u.dryRun && !u.mayPut(e, own, then[0], now[0]) {
+		return denied, nil
+	}
+	if e.home || u.newReaders {
+		return "", nil
+	}
+	slices.Reverse(then)
+	slices.Reverse(now)
+	if who := access.NewReader(then, now, own); who != "" {
+		return obstacle(fmt.Sprintf(exposed, who)), nil
+	}
+	return "", nil
 }
+
+// gate returns the permissions of an entry, or without one those of a path of today.
+func (u *untrashing) gate(path string, e *removed) (g access.Gate, err error) {
+	if e != nil {
+		path = u.where(e)
+	}
+	if g = u.gates[path]; g.Mode == 0 {
+		if g, err = u.tree.gate(path); err == nil && g.IsDir() {
+			u.gates[path] = g
+		}
+	}
+	return g, err
+}
+
+// mayPut reports whether the user may take an entry from the trash of one folder into another, or into the same.
+func (u *untrashing) mayPut(e *removed, own, from, to access.Gate) bool {
+	writes := func(g access.Gate) bool { return access.May(&g.Attr, g.ACL, &u.user, access.Write|access.Exec) == nil }
+	switch {
+	case !writes(to) && (u.gets[filepath.Dir(e.path)] == nil || !u.opens(to.Attr)):
+		return false
+	case e.isDir() && !e.home:
+		return u.user.UID == 0 || access.InGroup(&u.user, own.GID) || own.Mode>>3&7 == own.Mode&7
+	}
+	return (e.home || writes(from)) && !access.Sticks(&from.Attr, &own.Attr, &u.user)
+}
+
+// sharesKey reports whether a file's S3 key has another file, or gets a younger one. From level 13 on the leader refuses
+// to hide an object too, also one that is put after the plan.
+func (u *untrashing) sharesKey(e *removed) bool {
+	part, isKey := object.PartOf(e.name, dfs.TypeFile, "")
+	if e.Mode&dfs.TypeMask != dfs.TypeFile || !isKey || object.Name(part) != part {
+		return false
+	}
+	if part == e.name {
+		part = object.Escaped(part)
+	}
+	path := filepath.Join(filepath.Dir(e.path), part)
+	now, other := u.today(path), u.gets[path]
+	return now.IsFile() || other != nil && other.Mode&dfs.TypeMask == dfs.TypeFile && other.BornNanos > e.BornNanos
+}
+
+func (u *untrashing) leave(why obstacle, path string) { u.left[why] = append(u.left[why], path) }
 
 // leftOut names the parts of the removal that do not come back; nil if it is whole.
 func (u *untrashing) leftOut() (err error) {

@@ -1,0 +1,153 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/cmd/dfs/internal/command"
+	"dfs/internal/access"
+	"dfs/proto/adminpb"
+)
+
+// tree is the file system as a restore needs it, with the user's rights. Paths are as for anchors.
+type tree interface {
+	fs.StatFS
+	// stat gives at least the number, mode, owners and times. Btime is zero if it is not known.
+	stat(path string) (dfs.Attr, error)
+	gate(path string) (access.Gate, error)
+	chmod(path string, mode uint32) error
+	trashIn(folder string) string
+	eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (first *adminpb.TrashReply, _ error)
+	untrash(ctx context.Context, path string, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error)
+	moveOut(entry, path string) error
+}
+
+// mounted is the tree of a mount.
+type mounted struct{ *verbs }
+
+func (m mounted) Open(path string) (fs.File, error)     { return m.paths.Open(path) }
+func (m mounted) Stat(path string) (fs.FileInfo, error) { return m.paths.Stat(path) }
+func (m mounted) trashIn(folder string) string          { return m.paths.trashIn(folder) }
+func (m mounted) gate(path string) (access.Gate, error) { return gateAt(m.paths.near(path)) }
+
+func (m mounted) moveOut(entry, path string) error {
+	return moveOut(m.paths.near(entry), m.paths.also(path))
+}
+
+// chmod follows no symlink, which another user may have put in the folder's place.
+func (m mounted) chmod(path string, mode uint32) error {
+	f, err := os.OpenFile(m.paths.near(path), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("chmod "+path, unix.Fchmod(int(f.Fd()), mode&^dfs.TypeMask))
+}
+
+func (m mounted) stat(path string) (dfs.Attr, error) {
+	var st unix.Statx_t
+	var err error = unix.EINTR
+	for errors.Is(err, unix.EINTR) {
+		err = unix.Statx(unix.AT_FDCWD, m.paths.near(path), unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)
+	}
+	if name := filepath.Base(path); (name == dfs.TrashName || name == dfs.SnapshotsName) && dfs.Ino(st.Ino).IsHidden() {
+		err = unix.ENOENT // an alias leaves its name free
+	}
+	if err != nil {
+		return dfs.Attr{}, &os.PathError{Op: "stat", Path: path, Err: err}
+	}
+	at := func(t unix.StatxTimestamp) dfs.Time { return dfs.Time{Sec: t.Sec, Nsec: t.Nsec} }
+	return dfs.Attr{Ino: dfs.Ino(st.Ino), Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, Mtime: at(st.Mtime), Ctime: at(st.Ctime), Btime: at(st.Btime)}, nil
+}
+
+func (m mounted) untrash(ctx context.Context, path string, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error) {
+	reply := &adminpb.UntrashReply{}
+	return reply, command.ByMount(path, m.askDeep(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply))
+}
+
+func gateAt(path string) (g access.Gate, err error) {
+	var st unix.Stat_t
+	if err = unix.Lstat(path, &st); err == nil {
+		g.Mode, g.UID, g.GID = st.Mode, st.Uid, st.Gid
+		g.ACL, err = xattrAt(path, dfs.XattrAccessACL)
+	}
+	if err != nil {
+		return g, &os.PathError{Op: "read the permissions of", Path: path, Err: err}
+	}
+	return g, nil
+}
+
+// xattrAt returns nil for an attribute that a path lacks.
+func xattrAt(path, name string) ([]byte, error) {
+	n, err := unix.Lgetxattr(path, name, nil)
+	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP) {
+		return nil, nil
+	}
+	value := make([]byte, max(n, 0))
+	if err == nil {
+		_, err = unix.Lgetxattr(path, name, value)
+	}
+	return value, err
+}
+
+// moveOut takes an entry into another folder than its own. A folder cannot move there, so it is made anew.
+func moveOut(entry, path string) error {
+	info, err := os.Lstat(entry)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err != nil {
+			return fmt.Errorf("%s: %w", entry, err)
+		}
+		return nil
+	}
+	if err := os.Mkdir(path, 0o700); err != nil {
+		return err
+	}
+	old := info.Sys().(*syscall.Stat_t)
+	if err = os.Lchown(path, int(old.Uid), int(old.Gid)); errors.Is(err, fs.ErrPermission) {
+		err = os.Lchown(path, -1, int(old.Gid))
+	}
+	if mode := info.Mode(); errors.Is(err, fs.ErrPermission) && mode>>3&7 == mode&7 { // the group makes no difference
+		err = nil
+	}
+	if err == nil {
+		err = copyXattrs(entry, path)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("%s cannot get its old permissions: %w", path, err), os.Remove(path))
+	}
+	return os.Chmod(path, info.Mode())
+}
+
+// copyXattrs also takes away the ACLs that a new folder has inherited. The old mode without the old ACL would give the
+// rights of its mask to the folder's group.
+func copyXattrs(from, to string) error {
+	list := make([]byte, dfs.XattrMax)
+	n, err := unix.Llistxattr(from, list)
+	if err != nil {
+		return err
+	}
+	for name := range strings.SplitSeq(string(list[:n])+dfs.XattrDefaultACL+"\x00"+dfs.XattrAccessACL, "\x00") {
+		value, err := xattrAt(from, name)
+		if err == nil && value == nil {
+			err = unix.Lremovexattr(to, name)
+		} else if err == nil {
+			err = unix.Lsetxattr(to, name, value, 0)
+		}
+		if err != nil && !errors.Is(err, unix.ENODATA) {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
