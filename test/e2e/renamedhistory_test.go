@@ -39,6 +39,8 @@ func TestTrashRestoreNamesWhatStays(t *testing.T) {
 		"dfs trash restore m; test -e m/again/acl/f; getfacl m/again/acl | cmp - acl")
 	h.run(1001, "cd team; "+failsWith("dfs trash restore d", "other users in.*team/d")+"test -e d/mine",
 		"dfs trash empty team/d --yes 2>&1 | grep 'may not see.*team/d'")
+	h.run(0, "mkdir -p team/ro/d team/up/shut; touch team/ro/d/f; chmod -R 555 team/ro; chmod 700 team/up/shut; chown -R 1001 team/ro; rm -r team/ro")
+	h.run(1001, "cd team; dfs trash restore ro; test -e ro/d/f -a ! -w ro/d; "+failsWith("dfs trash restore up --all", "up/shut.*may not read"))
 	h.run(0, "mkdir -p shared/d; touch shared/d/mine; chown 1001 shared/d/mine; rm -r shared/d")
 	h.run(1001, "cd team; "+failsWith("dfs trash restore ../shared/d/mine", "folder above it")+"dfs trash list ../shared | grep 'that you may see'")
 }

@@ -125,7 +125,8 @@ func (u *untrashing) audit(ctx context.Context) error {
 			if e.name == "" || next != "" && e.name != next || e.at.Before(since) || otherVersion {
 				return nil
 			}
-			if u.next(e.path) == "" && due(e) && (e.isDir() || !u.skipped[e.path]) {
+			// A name that was in use may have gone since, as a journal does all the time.
+			if u.next(e.path) == "" && due(e) && (e.isDir() || !u.skipped[e.path] && u.live[e.path].Mode == 0) {
 				if a, err := u.tree.stat(e.path); err != nil || e.isDir() && !a.IsDir() {
 					u.leave(notPut, e.path)
 				}
