@@ -154,8 +154,8 @@ func (u *untrashing) say(cmd *cobra.Command) {
 		fmt.Fprintln(out, cli.Printable(e.path))
 	}
 	fmt.Fprintf(hints, "This brings back %s.\n", command.Count(len(u.back), "name"))
-	if u.stay > 0 {
-		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", command.Count(u.stay, "name"))
+	if len(u.stay) > 0 {
+		fmt.Fprintf(hints, "It leaves %s of other removals in the trash: %s. --since TIME or --all takes more.\n", command.Count(len(u.stay), "name"), cli.Printable(namesOf(u.stay).Error()))
 	}
 	if len(u.skipped) > 0 {
 		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(slices.Collect(maps.Keys(u.skipped))).Error()))

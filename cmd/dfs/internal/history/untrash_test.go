@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
 	"dfs"
@@ -111,6 +112,48 @@ func TestOwnerGetsAReadOnlyTreeBack(t *testing.T) {
 		w.user = 0
 		w.remove(w.top, "d")
 		w.ok(w.judge(w.restoreOf(d.path(), 1)))
+	})
+}
+
+func TestSavesHideNoDeletion(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		for i, deleted := range []bool{false, true} {
+			w := newWorld(t, fs, i)
+			if w.make(w.top, "a", 0o644); deleted {
+				w.remove(w.top, "a")
+			}
+			for range 3 {
+				w.make(w.top, "new", 0o644)
+				w.did(fs.Rename(t.Context(), w.cred(), w.top.Ino, "new", w.top.Ino, "a", 0), "save a")
+			}
+			u := w.restoreOf(w.top.path(), 0)
+			w.ok(u.plan(t.Context()))
+			w.must((u.left[nameTaken] != nil) == deleted, "the restore says: %v", u.leftOut())
+		}
+	})
+}
+
+func TestPartialRestoreSaysHowToFinish(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		w := newWorld(t, fs, 0)
+		w.user = 1
+		shut, began := w.make(w.top, "shut", dfs.TypeDir|0o555), time.Now()
+		for i, in := range []*node{shut, w.top, shut} {
+			w.remove(in, w.make(in, fmt.Sprint(i), 0o644).name)
+			time.Sleep(removalGap * 3 / 4)
+		}
+		u := w.restoreOf(w.top.path(), 1)
+		w.ok(u.plan(t.Context()))
+		w.ok(u.restore(t.Context()))
+		said := fmt.Sprint(u.leftOut())
+		w.must(strings.Contains(said, "writable") && strings.Contains(said, "--since "+began.UTC().Format(time.RFC3339)), "it says: %s", said)
+
+		u = w.restoreOf(w.top.path(), 0)
+		w.ok(u.plan(t.Context()))
+		cmd, hints := &cobra.Command{}, &strings.Builder{}
+		cmd.SetErr(hints)
+		u.say(cmd)
+		w.must(strings.Contains(hints.String(), "shut/0"), "without --since, it says: %s", hints)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"dfs"
 	"dfs/internal/access"
@@ -28,7 +29,7 @@ const (
 	ofOthers  obstacle = "not restored: files or folders of other users in %v. Their owners, whoever removed them, or root can restore them"
 	inDoubt   obstacle = "not restored, because a database may have finished with these journals: %v. If it was writing or had crashed when they were removed, restore each by its path before you open it"
 	elsewhere obstacle = "not restored, because their folder is in another subvolume today: %v. Take them out with mv"
-	denied    obstacle = "not restored, for lack of permission: %v. Restore them as root, and see lsattr"
+	denied    obstacle = "not restored: %v: permission denied. Make their folders writable or restore them as root, and see lsattr"
 	overQuota obstacle = "not restored, because a quota is full: %v"
 	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
@@ -155,7 +156,12 @@ func (u *untrashing) leftOut() (err error) {
 	for _, why := range slices.Sorted(maps.Keys(u.left)) {
 		err = errors.Join(err, fmt.Errorf(string(why), namesOf(u.left[why])))
 	}
-	return errors.Join(err, u.gaps.err())
+	err = errors.Join(err, u.gaps.err())
+	// The names that are back leave pauses, so the rest may no longer look like one removal.
+	if last := u.last(); last != nil && u.restored > 0 && (err != nil || u.restored < len(u.back)) {
+		err = errors.Join(err, fmt.Errorf("if you run this again, add --since %s to reach the start of this removal", last.at.UTC().Format(time.RFC3339)))
+	}
+	return err
 }
 
 func namesOf(paths []string) *leftout.Names {

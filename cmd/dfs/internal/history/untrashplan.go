@@ -35,13 +35,14 @@ type untrashing struct {
 	queue   newestFirst
 	live    map[string]dfs.Attr // see today
 	gates   map[string]access.Gate
-	named   *removed            // the newest entry of a target that is missing
-	removal []*removed          // the newest first; empty if the restore is wide
-	settled map[string]bool     // paths whose further files are older versions
-	gets    map[string]*removed // by path
-	back    []*removed          // what comes back, each after its folder
+	named   *removed             // the newest entry of a target that is missing
+	removal []*removed           // the newest first; empty if the restore is wide
+	settled map[string]bool      // paths whose further files are older versions
+	born    map[string]time.Time // of the oldest file that saves have replaced at a path
+	gets    map[string]*removed  // by path
+	back    []*removed           // what comes back, each after its folder
 
-	stay             int                   // missing names that were not asked for, without those below them
+	stay             []string              // missing names that were not asked for, without those below them
 	skipped          map[string]bool       // paths of temporary files
 	left             map[obstacle][]string // what was asked for, and cannot come back
 	gaps             trashGaps
@@ -170,7 +171,7 @@ func (u *untrashing) eachLive(ctx context.Context, gaps *trashGaps, fn func(fold
 // plan finds what comes back, and what cannot.
 func (u *untrashing) plan(ctx context.Context) error {
 	u.began, u.live, u.gates, u.gets = time.Now(), map[string]dfs.Attr{}, map[string]access.Gate{}, map[string]*removed{}
-	u.settled, u.skipped, u.left = map[string]bool{}, map[string]bool{}, map[obstacle][]string{}
+	u.born, u.settled, u.skipped, u.left = map[string]time.Time{}, map[string]bool{}, map[string]bool{}, map[obstacle][]string{}
 	err := u.eachLive(ctx, &u.gaps, func(folder string) error { return u.load(ctx, folder, nil) })
 	if err == nil && u.folder != u.target {
 		err = u.findNamed(ctx)
@@ -261,7 +262,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 	}
 	for path, missing := range stay {
 		if missing && u.gets[path] == nil {
-			u.stay++
+			u.stay = append(u.stay, path)
 		}
 	}
 	return nil
@@ -298,9 +299,15 @@ func (u *untrashing) isLoss(e *removed) bool {
 	if now.Mode == 0 && u.gets[e.path] == nil {
 		return !u.skips(e)
 	}
-	// A file that is older than the removal has replaced the entry, as when an editor saves.
-	replaced := e.in == nil && !now.IsDir() && now.Btime != dfs.Time{} && !now.Btime.Time().After(e.at)
-	u.settled[e.path] = replaced || u.all || e.temporary
+	// A file that is older than the removal has replaced the entry, as when an editor saves. A deletion may lie before the saves.
+	born := cmp.Or(u.born[e.path], now.Btime.Time())
+	if e.in == nil && !now.IsDir() && now.Btime != (dfs.Time{}) && !born.After(e.at) {
+		if own := time.Unix(0, e.BornNanos); own.Before(born) {
+			u.born[e.path] = own
+		}
+		return false
+	}
+	u.settled[e.path] = u.all || e.temporary
 	return !u.settled[e.path]
 }
 

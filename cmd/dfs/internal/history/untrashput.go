@@ -29,7 +29,7 @@ func (u *untrashing) restore(ctx context.Context) error {
 			}
 		}
 	}
-	if u.leftOut() != nil {
+	if len(u.left) > 0 || u.gaps.err() != nil {
 		return nil
 	}
 	return u.audit(ctx)
@@ -88,8 +88,10 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 				a, err := u.tree.stat(e.path)
 				e.returned = err == nil && uint64(a.Ino) == e.Ino
 			}
-			if !e.returned {
-				u.leave(obstacle("stayed in the trash: %v: "+cmp.Or(dfs.Errno(reply.Errno), dfs.EACCES).Error()), e.path)
+			if errno := cmp.Or(dfs.Errno(reply.Errno), dfs.EACCES); !e.returned && errno == dfs.EACCES {
+				u.leave(denied, e.path)
+			} else if !e.returned {
+				u.leave(obstacle("stayed in the trash: %v: "+errno.Error()), e.path)
 			}
 		}
 		list, u.restored, u.weaker = list[n:], u.restored+int(reply.Restored), u.weaker+int(reply.Weaker)
