@@ -116,7 +116,9 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 		out.Cookie = list[len(list)-1].Cookie
 	}
 	if err == nil && cookie == 0 {
-		out.Removing, err = removingIn(v, folder)
+		if out.Spans, err = spansOf(v, folder); err == nil {
+			out.Removing, err = removingIn(v, folder)
+		}
 	}
 	return out, err
 }
@@ -137,7 +139,7 @@ func removingIn(v meta.View, folder dfs.Ino) (names [][]byte, _ error) {
 	if rules, err := v.Rules(); rules&dfs.RuleTrash == 0 {
 		return nil, err
 	}
-	room := 4 << 10 // bytes that a full page leaves in an answer
+	room := 3 << 10 // bytes that a full page leaves in an answer
 	list, err := v.Removals()
 	for _, j := range list {
 		if j.Folder == folder && room > 0 {
@@ -171,6 +173,9 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		}
 		return err
 	})
+	if err == nil && req.Span != nil {
+		err = k.noteSpan(ctx, cred.UID, ino, req.Span)
+	}
 	if err != nil || len(ops) == 0 {
 		return out, err
 	}

@@ -240,7 +240,7 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{102, 0}
+	return file_admin_proto_rawDescGZIP(), []int{103, 0}
 }
 
 type EvictRequest struct {
@@ -6802,6 +6802,7 @@ type TrashReply struct {
 	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"`    // of the next page; 0: there is none
 	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`     // missing names that the user may not see: only when and by whom they were removed
 	Removing      [][]byte               `protobuf:"bytes,5,rep,name=removing,proto3" json:"removing,omitempty"` // folders that a job is removing. Their trash comes here when it ends
+	Spans         []*RemovalSpan         `protobuf:"bytes,6,rep,name=spans,proto3" json:"spans,omitempty"`       // of removals in or below the folder, which restores have begun to undo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6871,6 +6872,90 @@ func (x *TrashReply) GetRemoving() [][]byte {
 	return nil
 }
 
+func (x *TrashReply) GetSpans() []*RemovalSpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+// RemovalSpan is a time in which one user has removed names without a pause.
+type RemovalSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uid           uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	FirstNanos    int64                  `protobuf:"varint,2,opt,name=first_nanos,json=firstNanos,proto3" json:"first_nanos,omitempty"` // since 1970
+	LastNanos     int64                  `protobuf:"varint,3,opt,name=last_nanos,json=lastNanos,proto3" json:"last_nanos,omitempty"`
+	Folder        uint64                 `protobuf:"varint,4,opt,name=folder,proto3" json:"folder,omitempty"`                  // the leader sets this and the next
+	NotedBy       uint32                 `protobuf:"varint,5,opt,name=noted_by,json=notedBy,proto3" json:"noted_by,omitempty"` // the user that says so
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovalSpan) Reset() {
+	*x = RemovalSpan{}
+	mi := &file_admin_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovalSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovalSpan) ProtoMessage() {}
+
+func (x *RemovalSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovalSpan.ProtoReflect.Descriptor instead.
+func (*RemovalSpan) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *RemovalSpan) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *RemovalSpan) GetFirstNanos() int64 {
+	if x != nil {
+		return x.FirstNanos
+	}
+	return 0
+}
+
+func (x *RemovalSpan) GetLastNanos() int64 {
+	if x != nil {
+		return x.LastNanos
+	}
+	return 0
+}
+
+func (x *RemovalSpan) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *RemovalSpan) GetNotedBy() uint32 {
+	if x != nil {
+		return x.NotedBy
+	}
+	return 0
+}
+
 type Trashed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // in the folder .trash
@@ -6889,7 +6974,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +6986,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +6999,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -6994,13 +7079,14 @@ type UntrashRequest struct {
 	Cookie        uint64                 `protobuf:"varint,1,opt,name=cookie,proto3" json:"cookie,omitempty"`
 	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`          // entries that were removed earlier stay; seconds since 1970
 	Inodes        []uint64               `protobuf:"varint,3,rep,packed,name=inodes,proto3" json:"inodes,omitempty"` // about a real folder: only these entries
+	Span          *RemovalSpan           `protobuf:"bytes,4,opt,name=span,proto3" json:"span,omitempty"`             // about a real folder: to be noted first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7012,7 +7098,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7025,7 +7111,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -7049,6 +7135,13 @@ func (x *UntrashRequest) GetInodes() []uint64 {
 	return nil
 }
 
+func (x *UntrashRequest) GetSpan() *RemovalSpan {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
 type UntrashReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Restored      uint64                 `protobuf:"varint,1,opt,name=restored,proto3" json:"restored,omitempty"`
@@ -7062,7 +7155,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7074,7 +7167,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7087,7 +7180,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -7147,7 +7240,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7252,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7265,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -7288,7 +7381,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[103]
+	mi := &file_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7300,7 +7393,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[103]
+	mi := &file_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7313,7 +7406,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -7379,7 +7472,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[104]
+	mi := &file_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7484,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[104]
+	mi := &file_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7497,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -7458,7 +7551,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[105]
+	mi := &file_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7470,7 +7563,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[105]
+	mi := &file_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7483,7 +7576,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -7502,7 +7595,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[106]
+	mi := &file_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7514,7 +7607,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[106]
+	mi := &file_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7527,7 +7620,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{106}
+	return file_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -7550,7 +7643,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[107]
+	mi := &file_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7562,7 +7655,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[107]
+	mi := &file_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7634,7 +7727,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[108]
+	mi := &file_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7646,7 +7739,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[108]
+	mi := &file_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7766,7 +7859,7 @@ type UsageReply_Line struct {
 
 func (x *UsageReply_Line) Reset() {
 	*x = UsageReply_Line{}
-	mi := &file_admin_proto_msgTypes[109]
+	mi := &file_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7778,7 +7871,7 @@ func (x *UsageReply_Line) String() string {
 func (*UsageReply_Line) ProtoMessage() {}
 
 func (x *UsageReply_Line) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[109]
+	mi := &file_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7843,7 +7936,7 @@ type HistoryReply_Area struct {
 
 func (x *HistoryReply_Area) Reset() {
 	*x = HistoryReply_Area{}
-	mi := &file_admin_proto_msgTypes[110]
+	mi := &file_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7855,7 +7948,7 @@ func (x *HistoryReply_Area) String() string {
 func (*HistoryReply_Area) ProtoMessage() {}
 
 func (x *HistoryReply_Area) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[110]
+	mi := &file_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8511,14 +8604,23 @@ const file_admin_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
 	"\rSetTrashReply\"&\n" +
 	"\fTrashRequest\x12\x16\n" +
-	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xcd\x01\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xfe\x01\n" +
 	"\n" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
 	"\aentries\x18\x02 \x03(\v2\x15.dfs.admin.v1.TrashedR\aentries\x12\x16\n" +
 	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\x12-\n" +
 	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\x12\x1a\n" +
-	"\bremoving\x18\x05 \x03(\fR\bremoving\"\xeb\x01\n" +
+	"\bremoving\x18\x05 \x03(\fR\bremoving\x12/\n" +
+	"\x05spans\x18\x06 \x03(\v2\x19.dfs.admin.v1.RemovalSpanR\x05spans\"\x92\x01\n" +
+	"\vRemovalSpan\x12\x10\n" +
+	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x1f\n" +
+	"\vfirst_nanos\x18\x02 \x01(\x03R\n" +
+	"firstNanos\x12\x1d\n" +
+	"\n" +
+	"last_nanos\x18\x03 \x01(\x03R\tlastNanos\x12\x16\n" +
+	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x19\n" +
+	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xeb\x01\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8531,11 +8633,12 @@ const file_admin_proto_rawDesc = "" +
 	"\rremoved_nanos\x18\t \x01(\rR\fremovedNanos\x12\x1d\n" +
 	"\n" +
 	"born_nanos\x18\n" +
-	" \x01(\x03R\tbornNanos\"V\n" +
+	" \x01(\x03R\tbornNanos\"\x85\x01\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +
-	"\x06inodes\x18\x03 \x03(\x04R\x06inodes\"\x8a\x01\n" +
+	"\x06inodes\x18\x03 \x03(\x04R\x06inodes\x12-\n" +
+	"\x04span\x18\x04 \x01(\v2\x19.dfs.admin.v1.RemovalSpanR\x04span\"\x8a\x01\n" +
 	"\fUntrashReply\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x14\n" +
@@ -8653,7 +8756,7 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_admin_proto_goTypes = []any{
 	(TreeJobRequest_Kind)(0),            // 0: dfs.admin.v1.TreeJobRequest.Kind
 	(SetServerRequest_Change)(0),        // 1: dfs.admin.v1.SetServerRequest.Change
@@ -8758,26 +8861,27 @@ var file_admin_proto_goTypes = []any{
 	(*SetTrashReply)(nil),               // 100: dfs.admin.v1.SetTrashReply
 	(*TrashRequest)(nil),                // 101: dfs.admin.v1.TrashRequest
 	(*TrashReply)(nil),                  // 102: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),                     // 103: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),              // 104: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),                // 105: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                       // 106: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),             // 107: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),               // 108: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),               // 109: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),                 // 110: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),              // 111: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),        // 112: dfs.admin.v1.WatchReply.Operation
-	(*UsageReply_Line)(nil),             // 113: dfs.admin.v1.UsageReply.Line
-	(*HistoryReply_Area)(nil),           // 114: dfs.admin.v1.HistoryReply.Area
+	(*RemovalSpan)(nil),                 // 103: dfs.admin.v1.RemovalSpan
+	(*Trashed)(nil),                     // 104: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),              // 105: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),                // 106: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                       // 107: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),             // 108: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),               // 109: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),               // 110: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),                 // 111: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),              // 112: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),        // 113: dfs.admin.v1.WatchReply.Operation
+	(*UsageReply_Line)(nil),             // 114: dfs.admin.v1.UsageReply.Line
+	(*HistoryReply_Area)(nil),           // 115: dfs.admin.v1.HistoryReply.Area
 }
 var file_admin_proto_depIdxs = []int32{
 	27,  // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
 	12,  // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
 	69,  // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
 	31,  // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	111, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	112, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	112, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	113, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
 	22,  // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
 	27,  // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
 	28,  // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
@@ -8795,15 +8899,15 @@ var file_admin_proto_depIdxs = []int32{
 	32,  // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
 	71,  // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
 	101, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	104, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	109, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	105, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	110, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
 	37,  // 25: dfs.admin.v1.Question.tree_job:type_name -> dfs.admin.v1.TreeJobRequest
 	40,  // 26: dfs.admin.v1.Question.usage:type_name -> dfs.admin.v1.UsageRequest
 	39,  // 27: dfs.admin.v1.Question.own_jobs:type_name -> dfs.admin.v1.OwnJobsRequest
 	67,  // 28: dfs.admin.v1.Question.control_job:type_name -> dfs.admin.v1.ControlJobRequest
 	0,   // 29: dfs.admin.v1.TreeJobRequest.kind:type_name -> dfs.admin.v1.TreeJobRequest.Kind
 	64,  // 30: dfs.admin.v1.TreeJobReply.job:type_name -> dfs.admin.v1.Job
-	113, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
+	114, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
 	1,   // 32: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
 	52,  // 33: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
 	59,  // 34: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
@@ -8820,102 +8924,104 @@ var file_admin_proto_depIdxs = []int32{
 	69,  // 45: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
 	69,  // 46: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
 	69,  // 47: dfs.admin.v1.FreeHistoryRequest.target:type_name -> dfs.admin.v1.Target
-	114, // 48: dfs.admin.v1.HistoryReply.areas:type_name -> dfs.admin.v1.HistoryReply.Area
+	115, // 48: dfs.admin.v1.HistoryReply.areas:type_name -> dfs.admin.v1.HistoryReply.Area
 	69,  // 49: dfs.admin.v1.LimitHistoryRequest.target:type_name -> dfs.admin.v1.Target
 	98,  // 50: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
 	98,  // 51: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	103, // 52: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	103, // 53: dfs.admin.v1.TrashReply.unseen:type_name -> dfs.admin.v1.Trashed
-	3,   // 54: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	3,   // 55: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	106, // 56: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	106, // 57: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	13,  // 58: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	23,  // 59: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	32,  // 60: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	20,  // 61: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	42,  // 62: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	44,  // 63: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	46,  // 64: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	48,  // 65: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	50,  // 66: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	53,  // 67: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	55,  // 68: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	62,  // 69: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	65,  // 70: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	67,  // 71: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	37,  // 72: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
-	40,  // 73: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
-	60,  // 74: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	57,  // 75: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	71,  // 76: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	73,  // 77: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	74,  // 78: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
-	76,  // 79: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
-	78,  // 80: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
-	80,  // 81: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	82,  // 82: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	85,  // 83: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	87,  // 84: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	89,  // 85: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	91,  // 86: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
-	92,  // 87: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
-	94,  // 88: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
-	96,  // 89: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
-	99,  // 90: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	107, // 91: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	109, // 92: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	18,  // 93: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	10,  // 94: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	14,  // 95: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	16,  // 96: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	4,   // 97: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	6,   // 98: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	24,  // 99: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	33,  // 100: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	21,  // 101: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	43,  // 102: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	45,  // 103: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	47,  // 104: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	49,  // 105: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	51,  // 106: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	54,  // 107: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	56,  // 108: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	63,  // 109: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	66,  // 110: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	68,  // 111: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	38,  // 112: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
-	41,  // 113: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
-	61,  // 114: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	58,  // 115: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	72,  // 116: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	70,  // 117: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	70,  // 118: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
-	77,  // 119: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
-	79,  // 120: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
-	81,  // 121: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	83,  // 122: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	86,  // 123: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	88,  // 124: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	90,  // 125: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	90,  // 126: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
-	93,  // 127: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
-	95,  // 128: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
-	97,  // 129: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
-	100, // 130: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	108, // 131: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	110, // 132: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	19,  // 133: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	11,  // 134: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	15,  // 135: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	17,  // 136: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	5,   // 137: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	7,   // 138: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	99,  // [99:139] is the sub-list for method output_type
-	59,  // [59:99] is the sub-list for method input_type
-	59,  // [59:59] is the sub-list for extension type_name
-	59,  // [59:59] is the sub-list for extension extendee
-	0,   // [0:59] is the sub-list for field type_name
+	104, // 52: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	104, // 53: dfs.admin.v1.TrashReply.unseen:type_name -> dfs.admin.v1.Trashed
+	103, // 54: dfs.admin.v1.TrashReply.spans:type_name -> dfs.admin.v1.RemovalSpan
+	103, // 55: dfs.admin.v1.UntrashRequest.span:type_name -> dfs.admin.v1.RemovalSpan
+	3,   // 56: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	3,   // 57: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	107, // 58: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	107, // 59: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	13,  // 60: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	23,  // 61: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	32,  // 62: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	20,  // 63: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	42,  // 64: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	44,  // 65: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	46,  // 66: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	48,  // 67: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	50,  // 68: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	53,  // 69: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	55,  // 70: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	62,  // 71: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	65,  // 72: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	67,  // 73: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	37,  // 74: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
+	40,  // 75: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
+	60,  // 76: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	57,  // 77: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	71,  // 78: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	73,  // 79: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	74,  // 80: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	76,  // 81: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	78,  // 82: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	80,  // 83: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	82,  // 84: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	85,  // 85: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	87,  // 86: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	89,  // 87: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	91,  // 88: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
+	92,  // 89: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
+	94,  // 90: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
+	96,  // 91: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
+	99,  // 92: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	108, // 93: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	110, // 94: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	18,  // 95: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	10,  // 96: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	14,  // 97: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	16,  // 98: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	4,   // 99: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	6,   // 100: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	24,  // 101: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	33,  // 102: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	21,  // 103: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	43,  // 104: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	45,  // 105: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	47,  // 106: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	49,  // 107: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	51,  // 108: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	54,  // 109: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	56,  // 110: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	63,  // 111: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	66,  // 112: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	68,  // 113: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	38,  // 114: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
+	41,  // 115: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
+	61,  // 116: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	58,  // 117: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	72,  // 118: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	70,  // 119: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	70,  // 120: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	77,  // 121: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	79,  // 122: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	81,  // 123: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	83,  // 124: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	86,  // 125: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	88,  // 126: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	90,  // 127: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	90,  // 128: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
+	93,  // 129: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
+	95,  // 130: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
+	97,  // 131: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
+	100, // 132: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	109, // 133: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	111, // 134: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	19,  // 135: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	11,  // 136: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	15,  // 137: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	17,  // 138: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	5,   // 139: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	7,   // 140: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	101, // [101:141] is the sub-list for method output_type
+	61,  // [61:101] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -8936,16 +9042,16 @@ func file_admin_proto_init() {
 		(*Question_ControlJob)(nil),
 	}
 	file_admin_proto_msgTypes[37].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[103].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[107].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[104].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[108].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

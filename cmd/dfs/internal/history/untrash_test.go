@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
 	"dfs"
@@ -112,6 +111,8 @@ func TestOwnerGetsAReadOnlyTreeBack(t *testing.T) {
 		w.user = 0
 		w.remove(w.top, "d")
 		w.ok(w.judge(w.restoreOf(d.path(), 1)))
+		w.remove(d, w.make(d, "rest", 0o444).name) // as if the restore had been interrupted
+		w.ok(w.judge(w.restoreOf(d.path(), 1)))
 	})
 }
 
@@ -133,27 +134,32 @@ func TestSavesHideNoDeletion(t *testing.T) {
 	})
 }
 
-func TestPartialRestoreSaysHowToFinish(t *testing.T) {
+// The first try brings back the middle of a removal, which leaves a pause.
+func TestSecondTryFinishesARestoreOrFails(t *testing.T) {
 	withTrash(t, func(t *testing.T, fs *client.FS) {
-		w := newWorld(t, fs, 0)
-		w.user = 1
-		shut, began := w.make(w.top, "shut", dfs.TypeDir|0o555), time.Now()
-		for i, in := range []*node{shut, w.top, shut} {
-			w.remove(in, w.make(in, fmt.Sprint(i), 0o644).name)
-			time.Sleep(removalGap * 3 / 4)
+		for i, remover := range []uint32{1, 2} {
+			w := newWorld(t, fs, i)
+			shut := w.make(w.top, "shut", dfs.TypeDir|0o755)
+			for i, in := range []*node{shut, w.top, shut} {
+				w.user = 1
+				f := w.make(in, fmt.Sprint(i), 0o644)
+				w.user = remover
+				w.remove(in, f.name)
+				time.Sleep(removalGap * 3 / 4)
+			}
+			try := func(uid uint32, names int, whole bool) {
+				u := w.restoreOf(w.top.path(), uid)
+				w.ok(u.plan(t.Context()))
+				w.ok(u.restore(t.Context()))
+				w.must(u.restored == names && (u.leftOut() == nil) == whole, "user %d restores %d names: %v", uid, u.restored, u.leftOut())
+			}
+			if try(1, 1, false); remover == 1 {
+				try(0, 2, true)
+			} else { // root does not take one user's word for another's removal
+				try(0, 1, false)
+				try(0, 1, true)
+			}
 		}
-		u := w.restoreOf(w.top.path(), 1)
-		w.ok(u.plan(t.Context()))
-		w.ok(u.restore(t.Context()))
-		said := fmt.Sprint(u.leftOut())
-		w.must(strings.Contains(said, "writable") && strings.Contains(said, "--since "+began.UTC().Format(time.RFC3339)), "it says: %s", said)
-
-		u = w.restoreOf(w.top.path(), 0)
-		w.ok(u.plan(t.Context()))
-		cmd, hints := &cobra.Command{}, &strings.Builder{}
-		cmd.SetErr(hints)
-		u.say(cmd)
-		w.must(strings.Contains(hints.String(), "shut/0"), "without --since, it says: %s", hints)
 	})
 }
 
@@ -375,7 +381,11 @@ func (w *world) asked(u *untrashing) (list []*node) {
 		if !within(n.path(), u.target) || hidden != nil && within(u.target, hidden.path()) {
 			continue // nothing tells the user that this had the target's path
 		}
-		if end == nil && hidden == nil && (now == nil || n.IsDir() && !now.IsDir()) {
+		reached := true // the command names a folder that it cannot list, and goes on without it
+		for in := n.in; within(in.path(), u.target); in = in.in {
+			reached = reached && in.lets(u.user.UID, 4)
+		}
+		if end == nil && hidden == nil && reached && (now == nil || n.IsDir() && !now.IsDir()) {
 			end = n
 		}
 		named := live[u.target] == nil

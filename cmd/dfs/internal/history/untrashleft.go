@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
 
 	"dfs"
 	"dfs/internal/access"
@@ -126,7 +125,7 @@ func (u *untrashing) gate(path string, e *removed) (g access.Gate, err error) {
 func (u *untrashing) mayPut(e *removed, own, from, to access.Gate) bool {
 	writes := func(g access.Gate) bool { return access.May(&g.Attr, g.ACL, &u.user, access.Write|access.Exec) == nil }
 	switch {
-	case !writes(to) && (u.gets[filepath.Dir(e.path)] == nil || !u.opens(to.Attr)):
+	case !writes(to) && !u.opens(to.Attr):
 		return false
 	case e.isDir() && !e.home:
 		return u.user.UID == 0 || access.InGroup(&u.user, own.GID) || own.Mode>>3&7 == own.Mode&7
@@ -156,12 +155,7 @@ func (u *untrashing) leftOut() (err error) {
 	for _, why := range slices.Sorted(maps.Keys(u.left)) {
 		err = errors.Join(err, fmt.Errorf(string(why), namesOf(u.left[why])))
 	}
-	err = errors.Join(err, u.gaps.err())
-	// The names that are back leave pauses, so the rest may no longer look like one removal.
-	if last := u.last(); last != nil && u.restored > 0 && (err != nil || u.restored < len(u.back)) {
-		err = errors.Join(err, fmt.Errorf("if you run this again, add --since %s to reach the start of this removal", last.at.UTC().Format(time.RFC3339)))
-	}
-	return err
+	return errors.Join(err, u.gaps.err())
 }
 
 func namesOf(paths []string) *leftout.Names {

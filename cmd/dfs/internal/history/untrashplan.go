@@ -31,16 +31,18 @@ type untrashing struct {
 	since                   time.Time
 	all, dryRun, newReaders bool
 
-	began   time.Time
-	queue   newestFirst
-	live    map[string]dfs.Attr // see today
-	gates   map[string]access.Gate
-	named   *removed             // the newest entry of a target that is missing
-	removal []*removed           // the newest first; empty if the restore is wide
-	settled map[string]bool      // paths whose further files are older versions
-	born    map[string]time.Time // of the oldest file that saves have replaced at a path
-	gets    map[string]*removed  // by path
-	back    []*removed           // what comes back, each after its folder
+	began      time.Time
+	queue      newestFirst
+	live       map[string]dfs.Attr // see today
+	gates      map[string]access.Gate
+	named      *removed               // the newest entry of a target that is missing
+	removal    []*removed             // the newest first; empty if the restore is wide
+	spans      []*adminpb.RemovalSpan // of earlier tries
+	begin, end int64                  // of the removal, with the entries that cannot come back; nanoseconds
+	settled    map[string]bool        // paths whose further files are older versions
+	born       map[string]time.Time   // of the oldest file that saves have replaced at a path
+	gets       map[string]*removed    // by path
+	back       []*removed             // what comes back, each after its folder
 
 	stay             []string              // missing names that were not asked for, without those below them
 	skipped          map[string]bool       // paths of temporary files
@@ -136,6 +138,7 @@ func (u *untrashing) load(ctx context.Context, folder string, in *removed) error
 		return nil
 	})
 	u.gaps.noteRemovals(source, first, next)
+	u.spans = append(u.spans, first.GetSpans()...)
 	if next == "" && !u.all {
 		list = u.markTemporary(list)
 	}
@@ -234,7 +237,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 	stay := map[string]bool{}
 	for len(u.queue) > 0 {
 		e, last := heap.Pop(&u.queue).(*removed), u.last()
-		e.asked = !e.at.Before(u.since) && (last == nil || e.goesWith(last))
+		e.asked = !e.at.Before(u.since) && (last == nil || u.together(e, last))
 		if e.isDir() && !e.at.Before(u.since) && (last == nil || e.asked || last.at.Sub(e.at) < treeGap) {
 			if err := u.load(ctx, e.path, e); err != nil {
 				return err
@@ -245,6 +248,8 @@ func (u *untrashing) choose(ctx context.Context) error {
 		}
 		hopeless := e.name == "" || e.temporary || !e.isDir() && u.today(e.path).Mode != 0
 		switch {
+		case !e.asked && last != nil && slices.ContainsFunc(u.spans, func(s *adminpb.RemovalSpan) bool { return e.isIn(s) && last.isIn(s) }):
+			u.leave(notPut, e.path)
 		case !e.asked:
 			stay[e.path] = stay[e.path] || !hopeless
 		case hopeless && last == nil && !u.wide():
@@ -256,7 +261,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 		}
 	}
 	for _, e := range early {
-		if len(u.removal) == 0 && !e.temporary || len(u.removal) > 0 && e.goesWith(u.removal[0]) {
+		if len(u.removal) == 0 && !e.temporary || len(u.removal) > 0 && u.together(e, u.removal[0]) {
 			u.take(e)
 		}
 	}
@@ -276,13 +281,20 @@ func (u *untrashing) last() *removed {
 	return u.removal[len(u.removal)-1]
 }
 
-// goesWith reports whether an entry is of the same removal as another one.
-func (e *removed) goesWith(other *removed) bool {
+// together reports whether an entry is of the same removal as another one. A stranger's span brings nothing back, because it
+// may be made up.
+func (u *untrashing) together(e, other *removed) bool {
 	gap := removalGap
 	if e.in != nil && e.in.asked {
 		gap = treeGap
 	}
-	return e.Uid == other.Uid && other.at.Sub(e.at).Abs() < gap
+	return e.Uid == other.Uid && other.at.Sub(e.at).Abs() < gap || slices.ContainsFunc(u.spans, func(s *adminpb.RemovalSpan) bool {
+		return e.isIn(s) && other.isIn(s) && (s.NotedBy == 0 || s.NotedBy == s.Uid || s.NotedBy == u.user.UID)
+	})
+}
+
+func (e *removed) isIn(s *adminpb.RemovalSpan) bool {
+	return e.Uid == s.Uid && s.FirstNanos <= e.at.UnixNano() && e.at.UnixNano() <= s.LastNanos
 }
 
 // isLoss is false for a folder that exists again, an older version of a file, and a spent journal or lock.
@@ -314,6 +326,10 @@ func (u *untrashing) isLoss(e *removed) bool {
 // take gives an entry its path, after the folders above it, or names what is in the way.
 func (u *untrashing) take(e *removed) bool {
 	other := u.gets[e.path]
+	if e.asked {
+		at := e.at.UnixNano()
+		u.begin, u.end = min(cmp.Or(u.begin, at), at), max(u.end, at)
+	}
 	if e.name != "" && !e.isDir() {
 		u.settled[e.path] = true
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 	"sort"
@@ -18,6 +19,13 @@ import (
 
 // restore carries out the plan. Afterwards leftOut names what has stayed.
 func (u *untrashing) restore(ctx context.Context) error {
+	// The names that come back leave pauses, at which a second try would stop. Since makes the request restore nothing.
+	if last := u.last(); last != nil && len(u.back) > 0 && u.end-u.begin >= int64(removalGap) {
+		span := &adminpb.RemovalSpan{Uid: last.Uid, FirstNanos: u.begin, LastNanos: u.end}
+		if _, err := u.tree.untrash(ctx, u.folder, &adminpb.UntrashRequest{Span: span, Since: math.MaxInt64}); err != nil {
+			return err
+		}
+	}
 	byFolder := map[string][]*removed{}
 	for _, e := range u.back {
 		byFolder[filepath.Dir(e.path)] = append(byFolder[filepath.Dir(e.path)], e)
@@ -35,14 +43,14 @@ func (u *untrashing) restore(ctx context.Context) error {
 	return u.audit(ctx)
 }
 
-// opens reports whether a folder that has come back is read-only, and the user can change that without losing setgid.
+// opens reports whether a folder is read-only, and the user can change that for a moment, as rsync does, without losing setgid.
 func (u *untrashing) opens(a dfs.Attr) bool {
 	return a.UID == u.user.UID && a.Mode&0o200 == 0 && (a.Mode&syscall.S_ISGID == 0 || access.InGroup(&u.user, a.GID))
 }
 
 // fill gives a folder its entries, and those theirs.
 func (u *untrashing) fill(ctx context.Context, folder string, byFolder map[string][]*removed) (err error) {
-	if u.gets[folder] != nil && u.user.UID != 0 {
+	if u.user.UID != 0 {
 		if a, statErr := u.tree.stat(folder); statErr == nil && u.opens(a) && u.tree.chmod(folder, a.Mode|0o200) == nil {
 			defer func() { err = errors.Join(err, u.tree.chmod(folder, a.Mode)) }()
 		}
