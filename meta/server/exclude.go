@@ -13,7 +13,7 @@ import (
 // on the returned inodes, except a page lease on a file whose bytes stay.
 func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
 	changed := lease.Footprint(commands)
-	names, victims, inos := changed.Names, changed.Victims, changed.Inodes
+	inos = changed.Inodes
 	if len(commands) == 1 {
 		for _, f := range l.leases.StripedCommits(&commands[0]) {
 			inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return ino == f.Ino })
@@ -33,10 +33,6 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	if err != nil {
 		return nil, nil, err
 	}
-	unlock, err := l.leases.LockNames(ctx, names)
-	if err != nil {
-		return nil, nil, err
-	}
 	guard := slices.ContainsFunc(commands, func(c meta.Command) bool { return meta.TraitsOf(c.Op).Guards })
 	needed := inos
 	err = l.leases.Optionally(ctx, session, extra, true, l.history.SpaceIsShort, func(ctx context.Context, extra []dfs.Ino) error {
@@ -46,39 +42,68 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		return l.leases.ChangeKeeping(ctx, session, inos, same, guard)
 	})
 	if err != nil {
-		unlock()
 		return nil, nil, err
 	}
 	first := inos
-	done = func() { l.leases.Done(first, guard); unlock() }
-	if len(victims) == 0 {
-		return inos, done, nil
+	children, unlock, err := l.lockNames(ctx, session, &changed, first)
+	if err != nil {
+		l.leases.Done(first, guard)
+		return nil, nil, err
 	}
-	// The inodes that the names lead to change too. No other change can replace them now, because the folders and
-	// the names are locked.
-	var children []dfs.Ino
-	err = l.s.read(ctx, func(v meta.View) error {
-		children = children[:0]
-		for _, n := range victims {
+	return slices.Concat(first, children), func() { l.leases.Done(children, false); l.leases.Done(first, guard); unlock() }, nil
+}
+
+// lockNames locks the names of a change, and excludes other sessions from the inodes that lose them, except those in have.
+//
+// All folders must be recalled before that. A client needs its kernel's lock on a folder to return the lease, and the call
+// that has this lock may want the same name.
+func (l *leadership) lockNames(ctx context.Context, session dfs.SessionID, changed *meta.Footprint, have []dfs.Ino) (children []dfs.Ino, unlock func(), err error) {
+	exclude := func(foldersOnly bool) ([]dfs.Ino, error) {
+		found, err := l.victims(ctx, changed.Victims, foldersOnly)
+		if found = slices.DeleteFunc(found, func(ino dfs.Ino) bool { return slices.Contains(have, ino) }); err == nil && len(found) > 0 {
+			err = l.leases.ChangeKeeping(ctx, session, found, found, false)
+		}
+		return found, err
+	}
+	folders, err := exclude(true)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer l.leases.Done(folders, false)
+	if unlock, err = l.leases.LockNames(ctx, changed.Names); err != nil {
+		return nil, nil, err
+	}
+	// No other change can replace them now. The creator of one of those folders may have got its lease only since.
+	if children, err = exclude(false); err != nil {
+		unlock()
+	}
+	return children, unlock, err
+}
+
+// victims returns the inodes that some names lead to, in order. With foldersOnly it is a guess, which needs no quorum.
+func (l *leadership) victims(ctx context.Context, names []lease.Name, foldersOnly bool) (inos []dfs.Ino, err error) {
+	find := func(v meta.View) error {
+		inos = nil
+		for _, n := range names {
 			attr, err := v.Lookup(dfs.Cred{Checked: true}, n.Parent, n.Name)
 			if _, failure := verdict(err); failure != nil {
 				return failure
 			}
-			if ino := lease.Present(attr.Ino); err == nil && !slices.Contains(inos, ino) && !slices.Contains(children, ino) {
-				children = append(children, ino)
+			if err == nil && (attr.IsDir() || !foldersOnly) {
+				inos = append(inos, lease.Present(attr.Ino))
 			}
 		}
 		return nil
-	})
-	if err == nil && len(children) > 0 {
-		slices.Sort(children)
-		err = l.leases.ChangeKeeping(ctx, session, children, children, false)
 	}
-	if err != nil {
-		done()
-		return nil, nil, err
+	switch {
+	case len(names) == 0:
+	case foldersOnly:
+		err = l.s.failure(l.s.node.LocalRead(find))
+	default:
+		err = l.s.read(ctx, find)
 	}
-	return append(slices.Clone(inos), children...), func() { l.leases.Done(children, false); l.leases.Done(first, guard); unlock() }, nil
+	slices.Sort(inos)
+	return slices.Compact(inos), err
 }
 
 // Bounds of inodes that a session expects to change.

@@ -339,3 +339,34 @@ func changeNames(t *testing.T, mounts int, lag time.Duration, kills bool) {
 		k.mu.Unlock()
 	}
 }
+
+// A's call has the folder's lock, which the recall for B's call needs. So it must not wait behind B's for the name.
+func TestCallsOnOneNameWaitForNoTimer(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		for _, name := range []string{"parent", "victim"} {
+			a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+			time.Sleep(2 * time.Second) // until they have leases
+			dir := a.mkdir(dfs.RootIno, name)
+			k := newNameCache(a.fs, dir, time.Microsecond)
+			c.ok(k.create(t.Context(), "f"))
+			is(a, "names in the kernel", k.valid > 0, true)
+			call := func(u user) {
+				if name == "victim" {
+					u.want("rmdir", u.fs.Rmdir(t.Context(), root, dfs.RootIno, name), dfs.ENOTEMPTY)
+				} else {
+					u.want("mkdir", errorOf(u.fs.Mkdir(t.Context(), root, dir, "f", 0o755)), dfs.EEXIST)
+				}
+			}
+			c.ok(a.fs.Sync(t.Context()))
+			unlock, began := k.locked(), time.Now()
+			var wg sync.WaitGroup
+			wg.Go(func() { call(b) })
+			time.Sleep(100 * time.Millisecond)
+			call(a)
+			unlock()
+			if wg.Wait(); time.Since(began) > time.Second/2 {
+				t.Errorf("with the %s locked, the calls took %v", name, time.Since(began))
+			}
+		}
+	})
+}
