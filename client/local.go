@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/local"
@@ -17,7 +19,7 @@ func (fs *FS) time() dfs.Time {
 
 // setLocal is SetAttr in memory, of anything but the size. It calls may last, when nothing else is
 // in the way.
-func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAttr, may func() bool) (attr dfs.Attr, ok bool) {
+func (fs *FS) setLocal(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAttr, may func() bool) (attr dfs.Attr, ok bool) {
 	ok = fs.here.Make(nil, cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		n := l.Inode(ino)
 		if n == nil || n.Attr.Nlink == 0 || set.Size != nil || set.Mode != nil && n.Attr.Type() == dfs.TypeLink || !local.After(at, n) {
@@ -37,7 +39,7 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() || set.closes(&n.Attr) {
 			return nil
 		}
-		if !may() {
+		if !local.Admits(ctx, n, nil) || !may() {
 			return nil
 		}
 		a := &n.Attr

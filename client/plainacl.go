@@ -24,7 +24,7 @@ func setPlainACL(ctx context.Context, fs *FS, cred dfs.Cred, ino dfs.Ino, value 
 		return fs.leases.Inode(ino).Attr.Mode&0o7000 == 0 // +checklocksignore: setLocal holds lease.Table.Mu
 	}
 	try := func() (ok bool) {
-		attr, ok = fs.setLocal(cred, ino, set, set.toProto(ino), plain)
+		attr, ok = fs.setLocal(ctx, cred, ino, set, set.toProto(ino), plain)
 		return ok
 	}
 	if in := fs.find(ino); in == nil {

@@ -75,7 +75,7 @@ func (in *inode) setHere(ctx context.Context, cred dfs.Cred, set *SetAttr) (dfs.
 	at := in.fs.leases.Now()
 	var attr dfs.Attr
 	if !in.betweenCommits(ctx, func() (ok bool) {
-		attr, ok = in.trySet(cred, set)
+		attr, ok = in.trySet(ctx, cred, set)
 		return ok
 	}) {
 		return dfs.Attr{}, false
@@ -105,7 +105,7 @@ func (in *inode) betweenCommits(ctx context.Context, try func() bool) bool {
 }
 
 // trySet is setHere if no Commit of the file is under way.
-func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
+func (in *inode) trySet(ctx context.Context, cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 	if in.loses(set) || set.owner() && in.fs.hasIntents(in.ino) {
 		return dfs.Attr{}, false
 	}
@@ -114,7 +114,7 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 	if set.mtime() && in.overwrites() {
 		return dfs.Attr{}, false
 	}
-	attr, ok = in.fs.setLocal(cred, in.ino, set, set.toProto(in.ino), func() bool { return !set.mtime() || in.file.KeepMtime() })
+	attr, ok = in.fs.setLocal(ctx, cred, in.ino, set, set.toProto(in.ino), func() bool { return !set.mtime() || in.file.KeepMtime() })
 	if ok && set.mtime() {
 		in.data.Mtime = dfs.Time{} // the dirty bytes must not change the time that is set now
 		in.noteFile(false)
@@ -167,7 +167,7 @@ func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 	}
 	p := set.toProto(ino)
 	at, mayQueue := fs.leases.Now(), !set.owner() || !fs.hasIntents(ino)
-	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return mayQueue }); ok {
+	if attr, ok := fs.setLocal(ctx, cred, ino, &set, p, func() bool { return mayQueue }); ok {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil
 	}
 	reply, _, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/receipt"
 )
 
@@ -14,10 +15,13 @@ var errUnknown = errors.New("the last process of the mount may have carried the 
 // resentWithin is how long the receipts of an earlier process wait for their requests, which the kernel sends first.
 const resentWithin = time.Minute
 
-// Value gives the client the receipt, during the one call that is the request's effect.
+// Value gives the client the admission, and the receipt during the one call that is the request's effect.
 func (r *request) Value(key any) any {
 	if _, is := key.(receipt.Key); is {
 		return r.receipt.Load()
+	}
+	if _, is := key.(access.AdmissionKey); is && r.admission.count > 0 {
+		return &r.admission
 	}
 	return r.Lazy.Value(key)
 }

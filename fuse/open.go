@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"errors"
+
 	"dfs"
 	"dfs/client"
 
@@ -63,6 +65,9 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	var f *client.File
 	attr, err := r.makeOnce(unix.S_IFREG, func() (attr dfs.Attr, err error) {
 		f, attr, err = fs.client.Create(r.admitsExisting(input), fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)
+		if errors.Is(err, dfs.ELOOP) || errors.Is(err, dfs.ENXIO) { // another mount has just put there what only the kernel can open
+			err = dfs.ESTALE
+		}
 		return attr, err
 	})
 	if err == nil && f == nil { // an earlier process has made it

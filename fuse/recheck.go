@@ -30,19 +30,25 @@ func (fs *fileSystem) trust(ino dfs.Ino) view.Trust {
 
 // recheck refuses a caller whom the kernel may have admitted by old permissions.
 func (r *request) recheck(ino dfs.Ino, want uint32) error {
-	_, trust := r.fs.views.Of(ino, r.seen())
+	_, err := r.passed(ino, want)
+	return err
+}
+
+// passed is recheck, and returns the permissions that admit the caller.
+func (r *request) passed(ino dfs.Ino, want uint32) (view.Rights, error) {
+	told, trust := r.fs.views.Of(ino, r.seen())
 	if trust == view.Sure {
-		return nil
+		return told, nil
 	}
 	attr, err := r.fs.client.GetAttr(r, ino)
 	if err != nil {
-		return unlessGone(err)
+		return told, unlessGone(err)
 	}
 	if err = r.callerMay(&attr, want); errors.Is(err, dfs.EACCES) && trust == view.Inherited {
 		// Most likely nothing has changed, and the thread acts for another user, as below an overlay. The kernel checks again.
-		return dfs.ESTALE
+		err = dfs.ESTALE
 	}
-	return err
+	return view.RightsOf(&attr), err
 }
 
 // unlessGone leaves the verdict on a removed inode to the request itself.
@@ -149,6 +155,9 @@ func (r *request) recheckOwner(ino dfs.Ino) error {
 		return nil
 	}
 	attr, err := r.fs.client.GetAttr(r, ino)
+	if err == nil && r.admission.count == 0 { // else it is the victim in a sticky folder
+		r.admit(ino, view.RightsOf(&attr))
+	}
 	if err != nil || trust == view.Sure && told.UID == attr.UID {
 		return unlessGone(err)
 	}
@@ -168,15 +177,16 @@ func (r *request) recheckChange(folder dfs.Ino, name string) error {
 	if folder == 0 {
 		return nil
 	}
-	if err := r.recheck(folder, access.Write|access.Exec); err != nil {
+	rights, err := r.passed(folder, access.Write|access.Exec)
+	if err != nil {
 		return err
 	}
-	rights, _ := r.fs.views.Of(folder, r.seen())
+	r.admit(folder, rights)
 	if ops := r.fs.metrics; rights.Mode&unix.S_ISVTX == 0 || r.op != &ops[opUnlink] && r.op != &ops[opRmdir] && r.op != &ops[opRename] {
 		return nil
 	}
 	victim, err := r.fs.client.Lookup(r, dfs.Cred{Checked: true}, folder, name)
-	if err != nil {
+	if r.admission.addSticky(&victim); err != nil {
 		return nil // the removal finds that too
 	}
 	if err = r.recheckOwner(victim.Ino); errors.Is(err, dfs.EPERM) && r.fs.callers.UserOf(r.pid) == rights.UID {
@@ -186,12 +196,13 @@ func (r *request) recheckChange(folder dfs.Ino, name string) error {
 }
 
 // admitsExisting checks the caller of an open with O_CREAT if another mount has made the file since the lookup. The kernel takes
-// it for the caller's own, and checks nothing. After ESTALE it looks the name up again, and does.
+// it for the caller's own, and checks nothing. In doubt it gets ESTALE, looks the name up again, and does.
 func (r *request) admitsExisting(in *gofuse.CreateIn) context.Context {
 	return access.WithOpenCheck(r, func(attr *dfs.Attr) error {
-		if r.may(attr, wantedBy(in.Flags), []dfs.Cred{r.fs.callerOf(&in.InHeader)}) != nil {
-			return dfs.ESTALE
+		err := r.may(attr, wantedBy(in.Flags), []dfs.Cred{r.fs.callerOf(&in.InHeader)})
+		if err == nil || errors.Is(err, dfs.EACCES) && errors.Is(r.callerMay(attr, wantedBy(in.Flags)), dfs.EACCES) {
+			return err
 		}
-		return nil
+		return dfs.ESTALE
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"dfs/client/internal/queue"
 	"dfs/client/internal/quota"
 	"dfs/client/internal/session"
+	"dfs/internal/access"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -70,6 +71,11 @@ func After(at dfs.Time, nodes ...*lease.Entry) bool {
 	return true
 }
 
+// Admits reports whether the kernel's check still holds. The client may have waited for the lease since.
+func Admits(ctx context.Context, n *lease.Entry, victim *dfs.Attr) bool {
+	return access.AdmissionOf(ctx).Holds(&n.Attr, victim)
+}
+
 // Create is Create in memory. ungranted says that only a grant for the account of attr is missing.
 func (h *Changer) Create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
 	s := h.Link.Current.Load()
@@ -77,7 +83,7 @@ func (h *Changer) Create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (
 	isDir := typ == dfs.TypeDir
 	ok = h.Make(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
 		dir := l.Folder(parent)
-		if dir == nil || h.Link.Full.Load() || !lease.Nameable(name) || !dir.Attr.Layout.Valid() || isDir && dir.Attr.Nlink >= dfs.LinkMax || !After(at, dir) {
+		if dir == nil || h.Link.Full.Load() || !lease.Nameable(name) || !dir.Attr.Layout.Valid() || isDir && dir.Attr.Nlink >= dfs.LinkMax || !After(at, dir) || !Admits(ctx, dir, nil) {
 			return nil
 		}
 		if ino, known := dir.Find(name); !known || ino != 0 {
@@ -149,7 +155,7 @@ func (h *Changer) Remove(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return nil
 		}
 		n := l.Inode(ino)
-		if n == nil || n.Attr.IsDir() != isDir || n.Attr.Nlink == 0 || !After(at, dir, n) {
+		if n == nil || n.Attr.IsDir() != isDir || n.Attr.Nlink == 0 || !After(at, dir, n) || !Admits(ctx, dir, &n.Attr) {
 			return nil
 		}
 		op := &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}}
@@ -188,7 +194,7 @@ func (h *Changer) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return nil
 		}
 		n := l.Inode(source)
-		if n == nil || n.Attr.IsDir() && (from != to || target != 0) || !After(at, from, to, n) {
+		if n == nil || n.Attr.IsDir() && (from != to || target != 0) || !After(at, from, to, n) || !Admits(ctx, from, &n.Attr) || !Admits(ctx, to, nil) {
 			return nil
 		}
 		if from != to && n.Attr.Area != to.Attr.Area {
@@ -201,7 +207,7 @@ func (h *Changer) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		entries := 1
 		if target != 0 {
 			v := l.Inode(target)
-			if v == nil || v.Attr.IsDir() || flags != 0 || !After(at, v) {
+			if v == nil || v.Attr.IsDir() || flags != 0 || !After(at, v) || !Admits(ctx, to, &v.Attr) {
 				return nil
 			}
 			entries = 0
@@ -239,7 +245,7 @@ func (h *Changer) HardLink(ctx context.Context, cred dfs.Cred, ino, parent dfs.I
 		if dir == nil || n == nil || h.Link.Full.Load() || !lease.Nameable(name) || n.Attr.IsDir() || n.Attr.Nlink == 0 || n.Attr.Nlink >= dfs.LinkMax || !After(at, dir, n) {
 			return nil
 		}
-		if there, known := dir.Find(name); !known || there != 0 || n.Attr.Area != dir.Attr.Area {
+		if there, known := dir.Find(name); !known || there != 0 || n.Attr.Area != dir.Attr.Area || !Admits(ctx, dir, nil) {
 			return nil
 		}
 		n.Attr.Nlink++

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/session"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -43,6 +44,9 @@ func (q *Queue) Request(ctx context.Context, inos []dfs.Ino, build func(ctx cont
 				q.leases.EndParts(nil, dfs.Ino(c.To))
 			} else {
 				q.leases.EndParts(nil, inos...)
+			}
+			if lease.NamesOf(m) != nil || m.GetSetAttr() != nil || m.GetSetXattr() != nil || m.GetRemoveXattr() != nil {
+				m.Cred = rpc.CredToProto(access.AdmissionOf(ctx).ForLeader(rpc.CredFromProto(m.Cred)))
 			}
 			var reply *metapb.MutateReply
 			reply, alone, err = q.MutateAlone(ctx, s, m, append(q.on.AlsoWants(m), inos...), losses)

@@ -39,8 +39,9 @@ type viewer struct {
 
 // view is how the programs of one mount namespace reach the file system.
 type view struct {
-	plain bool // a mount has no map
-	maps  []mountinfo.IDMap
+	idmapped bool // some mount is, even if its map is unknown
+	plain    bool // a mount has no map
+	maps     []mountinfo.IDMap
 }
 
 // callersFor is how long callers remembers anything.
@@ -134,14 +135,13 @@ func (c *Finder) viewOf(thread, uid uint32) view {
 		return v
 	}
 	table, _ := procfs.Read(thread, "mountinfo")
-	idmapped := false
 	for _, m := range mountinfo.ParseTable(string(table)) {
 		if m.Device == c.Device {
 			has := slices.Contains(m.Flags, "idmapped")
-			v.plain, idmapped = v.plain || !has, idmapped || has
+			v.plain, v.idmapped = v.plain || !has, v.idmapped || has
 		}
 	}
-	if idmapped {
+	if v.idmapped {
 		v.maps, _ = mountinfo.IDMaps(path, c.Device) // without them the caller is nobody
 	} else {
 		v.plain = true // also in a chroot, whose table lacks the mount that it is in

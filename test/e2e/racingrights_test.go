@@ -1,0 +1,56 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The kernel checks a stranger's call, and root changes the rights on another mount before the call takes effect.
+func TestRacingCallsKeepToTheRights(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	here, there := c.mount(t).dir, c.mount(t).dir
+	for i := range 30 {
+		name := fmt.Sprint(i)
+		at := func(file string) string { return filepath.Join(here, name, file) }
+		must(t, errors.Join(os.Mkdir(at(""), 0o777), unix.Chmod(at(""), 0o1777)))
+		for _, file := range []string{"moved", "given"} {
+			must(t, errors.Join(os.WriteFile(at(file), nil, 0o644), os.Chown(at(file), stranger, stranger)))
+		}
+		dir, err := os.Open(filepath.Join(there, name))
+		must(t, err)
+		fd := int(dir.Fd())
+		race := func(strangers, roots func() error) {
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			lead := time.Duration(i%10-4) * 200 * time.Microsecond
+			wg.Go(func() {
+				time.Sleep(-lead)
+				if err := asStranger(strangers); err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, unix.EINTR) {
+					t.Errorf("the stranger gets %v", err)
+				}
+			})
+			time.Sleep(lead)
+			must(t, roots())
+		}
+		var st unix.Stat_t
+		must(t, errors.Join(os.WriteFile(at("roots"), nil, 0o600), unix.Fstatat(fd, "moved", &st, 0), unix.Fstatat(fd, "given", &st, 0)))
+
+		race(func() error { return unix.Renameat(fd, "moved", fd, "x") }, func() error { return unix.Rename(at("roots"), at("x")) })
+		if must(t, unix.Stat(at("x"), &st)); st.Uid != 0 {
+			t.Error("the stranger has replaced root's file in a sticky folder")
+		}
+		race(func() error { return unix.Fchmodat(fd, "given", 0o4755, 0) }, func() error { return unix.Chown(at("given"), 0, 0) })
+		if must(t, unix.Stat(at("given"), &st)); st.Mode&unix.S_ISUID != 0 {
+			t.Error("the stranger has made root's file setuid")
+		}
+		must(t, dir.Close())
+	}
+}
