@@ -53,6 +53,23 @@ func (t *transport) refuseCopies(ctx context.Context) error {
 	return nil
 }
 
+// watchHistory returns a test, for each message of a stream, of whether its sender has another history. When the stream
+// began, this master's log may have been too short to tell.
+func (g *Group) watchHistory(ctx context.Context, from dfs.NodeID) func() bool {
+	landmark, index := landmarkOf(ctx)
+	var settled, forked bool
+	return func() bool {
+		if !settled && !forked {
+			settled = index <= g.node.Applied()
+			forked = g.node.Skips(landmark) || g.node.Contradicts(landmark)
+		}
+		if forked {
+			g.forks.Store(from, time.Now())
+		}
+		return forked
+	}
+}
+
 // forkShown is how long a refused stream counts. Its sender tries again much sooner.
 const forkShown = 15 * time.Second
 

@@ -388,6 +388,7 @@ func (g *Group) Messages(in metapb.Raft_MessagesServer) error {
 		return err
 	}
 	defer g.transport.levels(in.Context(), from)()
+	forked := g.watchHistory(in.Context(), from)
 	for {
 		m, err := in.Recv()
 		if err != nil {
@@ -404,6 +405,9 @@ func (g *Group) Messages(in metapb.Raft_MessagesServer) error {
 		}
 		if replica.IsSnapshot(&message) {
 			return status.Error(codes.InvalidArgument, "a snapshot does not travel as a message")
+		}
+		if forked() && replica.AnswersAppend(&message) {
+			continue // raft would take the sender's entries for its own, and append to them
 		}
 		g.node.Step(&message)
 	}

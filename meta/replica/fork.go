@@ -23,15 +23,27 @@ func (n *Node) Landmark() string {
 }
 
 func (n *Node) landmarkAt(index uint64) string {
+	if index > n.committed() {
+		return ""
+	}
+	return n.loggedAt(index)
+}
+
+// loggedAt is landmarkAt for an entry that this node may not know to be committed. Some node must, or the log could lose it during the call.
+func (n *Node) loggedAt(index uint64) string {
 	log := n.storage.MemoryStorage // it has a lock of its own
-	if last, _ := log.LastIndex(); index == 0 || index > min(last, n.committed()) {
+	if index == 0 || index > n.lastIndex() {
 		return ""
 	}
 	entries, err := log.Entries(index, index+1, math.MaxUint64)
 	if err != nil {
 		return ""
 	}
-	return fmt.Sprint(index, entries[0].GetTerm(), crc32.Checksum(entries[0].GetData(), castagnoli))
+	return landmarkOf(entries[0])
+}
+
+func landmarkOf(e *raftpb.Entry) string {
+	return fmt.Sprint(e.GetIndex(), e.GetTerm(), crc32.Checksum(e.GetData(), castagnoli))
 }
 
 // Contradicts reports whether this node has committed another entry than the Landmark of another node.
@@ -44,13 +56,21 @@ func (n *Node) Contradicts(landmark string) bool {
 
 // Skips reports whether the Landmark of another node lies beyond this node's committed entries, but in an earlier term than
 // the last of these. Terms never fall within a log, so this node will never get that entry.
+// Nor will a leader get an entry of its own term that it has not written.
 func (n *Node) Skips(landmark string) bool {
 	var index, term uint64
 	_, _ = fmt.Sscan(landmark, &index, &term) // 0 has no entry
+	if st := n.Status(); st.Leading && st.Term == term {
+		own := n.loggedAt(index)
+		return index > n.lastIndex() || own != "" && own != landmark
+	}
 	last := n.committed()
 	own, err := n.storage.MemoryStorage.Term(last)
 	return err == nil && index > last && term < own
 }
+
+// AnswersAppend reports whether a message tells a leader where to continue a follower's log.
+func AnswersAppend(m *Message) bool { return m.GetType() == raftpb.MsgAppResp }
 
 // committed also counts the entries that a node which has just started is still applying.
 func (n *Node) committed() uint64 { return max(n.Applied(), n.storage.committed) }
@@ -78,9 +98,12 @@ func (n *Node) wouldOverwrite(m *raftpb.Message) bool {
 		own, err := n.storage.MemoryStorage.Term(index)
 		return err == nil && own != term
 	}
+	foreign := func(e *raftpb.Entry) bool {
+		return differs(e.GetIndex(), e.GetTerm()) || e.GetIndex() <= commit && n.Contradicts(landmarkOf(e))
+	}
 	at := m.GetSnapshot().GetMetadata()
 	if n.forkedAt < commit && (differs(max(m.GetIndex(), at.GetIndex()), max(m.GetLogTerm(), at.GetTerm())) ||
-		slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return differs(e.GetIndex(), e.GetTerm()) })) {
+		slices.ContainsFunc(m.Entries, foreign)) {
 		n.forkedAt = commit
 		n.logger.Error("the leader lacks changes that this master has committed, so this master keeps its metadata: see 'dfs status'", "index", commit)
 		if err := disk.WriteFile(n.cfg.FS, filepath.Join(n.cfg.Dir, forkedName), strconv.AppendUint(nil, commit, 10)); err != nil {

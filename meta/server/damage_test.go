@@ -545,6 +545,12 @@ func TestNewLeaderWithOtherRowsDeletesNothing(t *testing.T) {
 
 // Two masters go back together, and use the same term and indexes for other changes.
 func TestMasterAppliesNoEntryOfAnotherHistory(t *testing.T) {
+	t.Run("longer", func(t *testing.T) { meetAnotherHistory(t, 8*time.Second, 30) })
+	// So soon, the third master has not saved how long the logs of the others were.
+	t.Run("shorter", func(t *testing.T) { meetAnotherHistory(t, time.Millisecond, 1) })
+}
+
+func meetAnotherHistory(t *testing.T, pause time.Duration, changes int) {
 	inWard(t, 3, func(w *ward) {
 		restart := func(masters int, between func()) {
 			for i := range w.masters {
@@ -558,12 +564,16 @@ func TestMasterAppliesNoEntryOfAnotherHistory(t *testing.T) {
 		var old []*disk.Mem
 		restart(3, func() { old = []*disk.Mem{w.disks[0].Kill(), w.disks[1].Kill()} })
 		w.write(10)
-		time.Sleep(8 * time.Second)
-		applied := w.masters[2].node.Applied()
+		time.Sleep(pause)
+		applied, term := w.masters[2].node.Applied(), w.leader().node.Status().Term
 		restart(2, func() { copy(w.disks, old) })
-		w.write(30)
+		for w.leader().node.Status().Term < term { // the first history had a split vote
+			restart(2, func() {})
+		}
+		w.write(changes)
 		w.ok(w.start(2))
 		w.awaitReason("MASTERS_DIFFER", 2)
+		w.write(31 - changes)
 		if time.Sleep(10 * time.Second); w.masters[2].node.Applied() > applied || w.kept(2) {
 			w.t.Errorf("it has gone from entry %d to %d", applied, w.masters[2].node.Applied())
 		}
