@@ -43,6 +43,7 @@ type checking struct {
 	masters Masters
 	req     *adminpb.CheckRequest
 	out     grpc.ServerStreamingServer[adminpb.CheckReply]
+	top     dfs.Ino // of the checked tree; 0: everything
 
 	sum       tally         // so far
 	read      atomic.Uint64 // of these, bytes

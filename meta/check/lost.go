@@ -145,7 +145,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	c.salvage(ctx)
 	var files map[dfs.ChunkID][]string
 	err := errand.Read(ctx, c.g.Node(), func(rows meta.Reader, _ store.Position) (err error) {
-		files, err = query.FilesWith(meta.NewView(rows), func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) }, withheld)
+		files, err = query.FilesWith(meta.NewView(rows), c.top, func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) }, withheld)
 		return err
 	})
 	for _, id := range slices.Sorted(maps.Keys(files)) {

@@ -60,6 +60,7 @@ func (c *checking) readTree(ctx context.Context) (*metapb.TreeRowsReply, error) 
 			return nil, err
 		}
 	}
+	c.top = top.Ino
 	// The place of this check is where it began in the log. A list of any later moment will do.
 	began := c.g.Node().Applied()
 	if len(c.req.Place) == 8 {

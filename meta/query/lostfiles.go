@@ -52,9 +52,18 @@ type WriterTest func(dfs.Ino, dfs.SessionID, dfs.Layout) bool
 // FilesWith returns, by chunk, the paths at which programs find the extents for which match holds. A file whose present
 // bytes match appears with each of its names, or with its place in the trash. If only an older version matches, the path
 // leads into the newest snapshot with that version. It reads all extents, inodes and names.
-// The files for which also holds, unless it is nil, appear under chunk 0.
-func FilesWith(v meta.View, match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
+// The files for which also holds, unless it is nil, appear under chunk 0. A top other than 0 limits all to its Tree.
+func FilesWith(v meta.View, top dfs.Ino, match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
 	files, err := usesByFile(v, match, also)
+	if all := files; err == nil && top != 0 && len(all) > 0 {
+		files = map[dfs.Ino]map[dfs.ChunkID][]lifetime{}
+		err = Tree(v, top, func(ino dfs.Ino, _ bool) error {
+			if all[ino] != nil {
+				files[ino] = all[ino]
+			}
+			return nil
+		})
+	}
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}

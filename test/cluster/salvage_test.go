@@ -59,6 +59,11 @@ func TestPageThatIsBadInAllCopiesCostsOneFile(t *testing.T) {
 		if found, _ := c.check(&adminpb.CheckRequest{Lost: true}); len(found) != 1 || found[0].Kind != "lost" || !slices.Equal(found[0].Files, []string{"/f1"}) {
 			t.Errorf("the check finds %v", found)
 		}
+		for top, want := range map[string]int{"/": 1, "/f1": 1, "/f2": 0} {
+			if found, _ := c.check(&adminpb.CheckRequest{Lost: true, Path: top}); len(found) != want {
+				t.Errorf("the check of %s finds %v", top, found)
+			}
+		}
 		c.check(&adminpb.CheckRequest{Repair: true, WaitNanos: int64(time.Second)})
 		c.awaitStatus("CHUNKS_UNREADABLE")
 		c.briefly(t, func(u user) { u.unlink(dfs.RootIno, "f1") })
