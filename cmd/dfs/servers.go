@@ -139,7 +139,7 @@ folders, or with its data after 'dfs servers resume'.`,
 			err := g.setServer(cmd.Context(), &adminpb.SetServerRequest{Name: args[0], Change: adminpb.SetServerRequest_REMOVE, Force: force})
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", args[0])
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: its certificate, if any, stays valid; when 'dfs status' is healthy, run 'dfs auth revoke %s', and erase its disks\n", args[0])
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: its certificate, if any, stays valid; when 'dfs status' is healthy and 'dfs check --quick' succeeds, run 'dfs auth revoke %s', and erase its disks\n", args[0])
 			}
 			return err
 		},
