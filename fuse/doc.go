@@ -13,7 +13,7 @@
 //
 //	fileSystem.mu > fileHandle.dirtyMu
 //	lastKnown.mu > fileSystem.complainMu
-//	appendOrder.turn > appendOrder.mu, fuse/internal/view.stripe.mu, fuse/internal/caller.WriteCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
+//	appendOrder.turn > appendOrder.mu, fuse/internal/view.stripe.mu, fuse/internal/caller.WriteCalls.mu, folderStripe.mu, listings.mu, kernelCache.mu
 //	fuse/internal/view.stripe.mu > fuse/internal/view.lastReply.mu, folderStripe.mu, client/internal/lease.Table.Mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu

@@ -14,6 +14,7 @@ import (
 	"dfs/client"
 	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/lookups"
 	"dfs/fuse/internal/view"
 	"dfs/internal/takers"
 	"dfs/internal/wait"
@@ -65,7 +66,7 @@ type fileSystem struct {
 
 	notifyMax int // most bytes of a message for notify; 0: one notification of up to 256 bytes
 
-	lookups  lookups
+	lookups  lookups.Table
 	takers   takers.Set
 	folders  folderAttrs
 	places   places
@@ -196,7 +197,7 @@ func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
 
 func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32) uint64 {
 	h := fs.newHandle(f, flags)
-	if h.walIndex = fs.lookups.of(f.Ino()).walIndex(); h.walIndex {
+	if h.walIndex = fs.lookups.Of(f.Ino()).WALIndex(); h.walIndex {
 		flags |= flagWALIndex
 	}
 	fs.mu.Lock()

@@ -62,7 +62,7 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 		return
 	}
 	if slices.ContainsFunc(inos, dfs.Ino.IsSnapshotLease) {
-		inos = slices.Concat(inos, fs.lookups.leased())
+		inos = slices.Concat(inos, fs.lookups.Leased())
 	}
 	var coming []dfs.Ino // inodes that the kernel is about to know
 	for _, ino := range inos {
@@ -72,7 +72,7 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 			if !listed {
 				status = fs.invalidateAttr(ino)
 			}
-			if status == gofuse.ENOENT && fs.lookups.of(ino).times() > 0 {
+			if status == gofuse.ENOENT && fs.lookups.Of(ino).Times() > 0 {
 				coming = append(coming, ino)
 			}
 			return status.Ok()
@@ -81,7 +81,7 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 	for end := time.Now().Add(entryMax); len(coming) > 0 && time.Now().Before(end); {
 		time.Sleep(entryPoll)
 		coming = slices.DeleteFunc(coming, func(ino dfs.Ino) bool {
-			return fs.lookups.of(ino).times() == 0 || fs.invalidateAttr(ino) != gofuse.ENOENT
+			return fs.lookups.Of(ino).Times() == 0 || fs.invalidateAttr(ino) != gofuse.ENOENT
 		})
 	}
 }
@@ -181,7 +181,7 @@ func (fs *fileSystem) keepInSnapshot(a *dfs.Attr) time.Duration {
 	if !a.IsFile() || !fs.root.InSnapshot() {
 		return snapshotKeep
 	}
-	fs.lookups.lease(a.Ino) // first, so that a recall from here on finds the file
+	fs.lookups.Lease(a.Ino) // first, so that a recall from here on finds the file
 	if !fs.client.InLeasedSnapshot(a.Ino) {
 		return snapshotKeep
 	}

@@ -94,8 +94,8 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 		fs.places.forget(nodeid)
 		return
 	}
-	fs.lookups.forgotten(fs.ino(nodeid), nlookup)
-	if fs.lookups.of(fs.ino(nodeid)).times() == 0 {
+	fs.lookups.Forgotten(fs.ino(nodeid), nlookup)
+	if fs.lookups.Of(fs.ino(nodeid)).Times() == 0 {
 		fs.views.Forget(fs.ino(nodeid))
 		fs.folders.forget(fs.ino(nodeid))
 		fs.places.forget(nodeid)

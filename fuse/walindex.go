@@ -6,8 +6,5 @@ package fuse
 // as every user of the index has, no other session gets any. The database is then busy on other
 // mounts.
 
-// walIndexSuffix is how the names of such files end (https://www.sqlite.org/walformat.html).
-const walIndexSuffix = "-shm"
-
 // flagWALIndex marks such a file among the flags of an open one, in the takeover state.
 const flagWALIndex = 1 << 31

@@ -121,6 +121,7 @@ var table = []row{
 	{"csi/cluster", ". auth csi/kube proto/adminpb proto/authpb internal/adminclient internal/cli internal/disk internal/mountinfo internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
 	{"fuse/internal/device", ". internal/heuristic internal/receipt internal/wait rpc"},
+	{"fuse/internal/lookups", "."},
 	{"fuse/internal/view", ". internal/takers internal/wait"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
 	{"fuse", ". internal/openfile fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
