@@ -20,6 +20,9 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	}
 	var attr dfs.Attr
 	err := r.recheckSetAttr(ino, input.Valid)
+	if err == nil && !set.KillSuid {
+		set.KillSuid, err = r.losesSetID(ino, &set)
+	}
 	if err == nil && input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 {
 		if attr, err = fs.client.GetAttr(r, ino); err == nil {
 			err = fs.killSetgid(r, &input.InHeader, &attr)

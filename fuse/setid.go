@@ -2,10 +2,14 @@ package fuse
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"dfs"
 	"dfs/client"
+	"dfs/fuse/internal/caller"
+	"dfs/fuse/internal/view"
+	"dfs/internal/access"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -80,4 +84,26 @@ func (fs *fileSystem) losesSetgid(who *gofuse.InHeader, attr *dfs.Attr) bool {
 	}
 	c := fs.callerOf(who)
 	return c.UID != 0 && c.GID != attr.GID && !slices.Contains(c.Groups, attr.GID)
+}
+
+// losesSetID reports whether a SETATTR must clear set-id bits although it does not say so. An overlay writes and truncates with
+// the rights of its mounter, and all that is left of its wish to clear them before a write is an empty request. Any user can
+// cause such a request with chown(2), so the caller must have the right to write.
+func (r *request) losesSetID(ino dfs.Ino, set *client.SetAttr) (bool, error) {
+	told, trust := r.fs.views.Of(ino, r.seen())
+	if set.Size == nil && *set != (client.SetAttr{}) || trust == view.Sure && told.Mode&(setuid|setgid) == 0 {
+		return false, nil
+	}
+	user, plain := r.fs.callers.Plain(r.pid, caller.NoID, nil)
+	if !plain {
+		return false, nil
+	}
+	attr, err := r.fs.client.GetAttr(r, ino)
+	if err != nil || !attr.IsFile() || attr.Mode&(setuid|setgid) == 0 {
+		return false, unlessGone(err)
+	}
+	if err = r.may(&attr, access.Write, []dfs.Cred{user}); errors.Is(err, dfs.EACCES) {
+		return set.Size != nil, nil
+	}
+	return true, err
 }

@@ -76,7 +76,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		r.beginWriteCall(ino)
 	}
 	if !isACL(name) {
-		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
+		value, err := fs.client.GetXattr(r, fs.xattrUser(header, name), ino, name)
 		if name == xattrSELinux && errors.Is(err, dfs.ENODATA) && !hasSELinux() {
 			err = dfs.EOPNOTSUPP // ls -l then stops asking for each file
 		}
@@ -153,7 +153,7 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 		return r.status(err)
 	}
 	err := r.once(func() error {
-		return fs.client.SetXattr(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), name, value, flags)
+		return fs.client.SetXattr(r, fs.xattrUser(&input.InHeader, name), fs.ino(input.NodeId), name, value, flags)
 	}, nil)
 	return r.status(fs.durableAttr(r, err))
 }
@@ -165,7 +165,7 @@ func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeade
 	if err := r.recheckXattr(fs.ino(header.NodeId), name, access.Write); err != nil {
 		return r.status(err)
 	}
-	err := r.once(func() error { return fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name) }, nil)
+	err := r.once(func() error { return fs.client.RemoveXattr(r, fs.xattrUser(header, name), fs.ino(header.NodeId), name) }, nil)
 	if name == dfs.XattrCapability && errors.Is(err, dfs.ENODATA) && !removesXattr(header.Pid) {
 		err = nil // the kernel removes it before a write, and another mount was faster
 	}
@@ -176,4 +176,14 @@ func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeade
 func removesXattr(thread uint32) bool {
 	call, _ := procfs.Call(thread)
 	return call == unix.SYS_REMOVEXATTR || call == unix.SYS_LREMOVEXATTR || call == unix.SYS_FREMOVEXATTR || call == unix.SYS_REMOVEXATTRAT
+}
+
+// xattrUser is permitted for one attribute. For a trusted one the kernel has demanded CAP_SYS_ADMIN, which an overlay has
+// under the number of any user.
+func (fs *fileSystem) xattrUser(h *gofuse.InHeader, name string) dfs.Cred {
+	c := fs.permitted(h)
+	if strings.HasPrefix(name, dfs.XattrTrusted) && fs.restrict&dfs.SquashRoot == 0 {
+		c.UID = 0
+	}
+	return c
 }

@@ -251,3 +251,22 @@ func TestContainersKeepTheirMountsAndFiles(t *testing.T) {
 		})
 	}
 }
+
+// An overlay makes the calls of an ordinary user with the rights of root.
+func TestOverlayKeepsToTheRightsOfItsUser(t *testing.T) {
+	t.Parallel()
+	dir, point := newCluster(t, options{masters: 1}).mount(t, "suid", "dev", "idmap=false").dir, t.TempDir()
+	command(t, dir, "sh", "-ec", `mkdir -p lower/team/old upper work; chmod 2777 lower/team; cd upper
+		for f in append empty cut closed; do echo x >$f; chmod 6777 $f; done; chmod 6755 closed`)
+	command(t, dir, "mount", "-t", "overlay", "overlay", "-o", "lowerdir=lower,upperdir=upper,workdir=work", point)
+	t.Cleanup(func() { must(t, umount(point, stopTimeout)) })
+	asUser := []string{"--reuid=1000", "--regid=1000", "--clear-groups", "sh", "-ec"}
+	command(t, point, "setpriv", append(asUser, "echo y >>append; : >empty; truncate -s 1 cut; rmdir team/old; mkdir team/old")...)
+	command(t, dir, "setpriv", append(asUser, "chown '' upper/closed || true")...)
+	for _, name := range []string{"append", "empty", "cut", "closed"} {
+		info, err := os.Stat(filepath.Join(dir, "upper", name))
+		if must(t, err); (info.Mode()&(os.ModeSetuid|os.ModeSetgid) != 0) != (name == "closed") {
+			t.Errorf("%s has mode %v", name, info.Mode())
+		}
+	}
+}
