@@ -184,7 +184,7 @@ type fileHandle struct {
 
 	calls     caller.WriteCalls
 	appends   appendOrder
-	rollbacks rollbacks
+	rollbacks caller.Rollbacks
 }
 
 // newHandle returns the handle of a file with the flags of its open.

@@ -15,7 +15,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	ino := fs.ino(input.NodeId)
 	set := setOf(&input.SetAttrInCommon)
 	h := fs.file(input.Fh)
-	if set.Handle && h != nil && h.rollbacks.refuses(input.Pid) {
+	if set.Handle && h != nil && h.rollbacks.Refuses(input.Pid) {
 		return gofuse.EINTR // a program that has called ftruncate(2) repeats it
 	}
 	var attr dfs.Attr

@@ -118,7 +118,7 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 		n, err = write(0)
 	}
 	if w.Direct && n < len(data) {
-		h.rollbacks.expect(p.Thread)
+		h.rollbacks.Expect(p.Thread)
 	}
 	return n, err
 }

@@ -1,4 +1,4 @@
-package fuse
+package caller
 
 import (
 	"maps"
@@ -10,14 +10,14 @@ import (
 	"dfs/internal/procfs"
 )
 
-// rollbacks keeps the kernel from truncating a file after a direct write has failed.
+// Rollbacks keeps the kernel from truncating a file after a direct write has failed.
 //
 // The kernel then sets the size that it knew before the write (fs/fuse/file.c, fuse_direct_IO). That would cut off all that
 // other mounts have appended since. Its request looks like ftruncate(2). So the mount refuses the thread's next truncation
 // through that open file, unless /proc shows that the program has asked for it. The kernel ignores the refusal.
 //
 // A write can also fail before the kernel sends it, with EFAULT. Only /proc shows that.
-type rollbacks struct {
+type Rollbacks struct {
 	mu sync.Mutex
 	of map[uint32]time.Time // when a write of a thread failed
 }
@@ -25,8 +25,8 @@ type rollbacks struct {
 // rollbackWithin is how long the kernel may take, while the other parts of the write wait for the cluster.
 const rollbackWithin = 10 * time.Minute
 
-// expect notes that a direct write of a thread is not written wholly.
-func (r *rollbacks) expect(thread uint32) {
+// Expect notes that a direct write of a thread is not written wholly.
+func (r *Rollbacks) Expect(thread uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.of, func(_ uint32, at time.Time) bool { return time.Since(at) > rollbackWithin })
@@ -36,8 +36,8 @@ func (r *rollbacks) expect(thread uint32) {
 	r.of[thread] = time.Now()
 }
 
-// refuses reports whether a thread's truncation may be the kernel's.
-func (r *rollbacks) refuses(thread uint32) bool {
+// Refuses reports whether a thread's truncation may be the kernel's.
+func (r *Rollbacks) Refuses(thread uint32) bool {
 	r.mu.Lock()
 	at, failed := r.of[thread]
 	delete(r.of, thread)
