@@ -53,7 +53,7 @@ func (t *transport) refuseCopies(ctx context.Context) error {
 	return nil
 }
 
-// watchHistory returns a test, for each message of a stream, of whether its sender has another history. When the stream
+// watchHistory returns a test, for each message of a stream, of whether its sender has other entries of this term. When the stream
 // began, this master's log may have been too short to tell.
 func (g *Group) watchHistory(ctx context.Context, from dfs.NodeID) func() bool {
 	landmark, index := landmarkOf(ctx)
@@ -61,7 +61,7 @@ func (g *Group) watchHistory(ctx context.Context, from dfs.NodeID) func() bool {
 	return func() bool {
 		if !settled && !forked {
 			settled = index <= g.node.Applied()
-			forked = g.node.Skips(landmark) || g.node.Contradicts(landmark)
+			forked = g.node.ReusesTerm(landmark)
 		}
 		if forked {
 			g.forks.Store(from, time.Now())

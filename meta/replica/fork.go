@@ -56,17 +56,24 @@ func (n *Node) Contradicts(landmark string) bool {
 
 // Skips reports whether the Landmark of another node lies beyond this node's committed entries, but in an earlier term than
 // the last of these. Terms never fall within a log, so this node will never get that entry.
-// Nor will a leader get an entry of its own term that it has not written.
 func (n *Node) Skips(landmark string) bool {
 	var index, term uint64
 	_, _ = fmt.Sscan(landmark, &index, &term) // 0 has no entry
-	if st := n.Status(); st.Leading && st.Term == term {
-		own := n.loggedAt(index)
-		return index > n.lastIndex() || own != "" && own != landmark
-	}
 	last := n.committed()
 	own, err := n.storage.MemoryStorage.Term(last)
 	return err == nil && index > last && term < own
+}
+
+// ReusesTerm reports whether this node leads in the term of another node's Landmark, and has not written that entry.
+// Raft cannot tell such histories apart.
+func (n *Node) ReusesTerm(landmark string) bool {
+	var index, term uint64
+	_, _ = fmt.Sscan(landmark, &index, &term) // 0 has no entry
+	if st := n.Status(); !st.Leading || st.Term != term {
+		return false
+	}
+	own := n.loggedAt(index)
+	return index > n.lastIndex() || own != "" && own != landmark
 }
 
 // AnswersAppend reports whether a message tells a leader where to continue a follower's log.
