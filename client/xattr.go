@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/queue"
+	"dfs/internal/access"
 	"dfs/internal/wait"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -85,7 +86,7 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	case dfs.XattrCapability:
 		flag = dfs.FlagCapability
 	default:
-		return dfs.ENODATA, plainXattr(name) && attr.XattrBytes == 0 && (attr.Flags&dfs.FlagObject == 0 || !strings.HasPrefix(name, object.XattrPrefix))
+		return dfs.ENODATA, access.PlainXattr(name) && attr.XattrBytes == 0 && (attr.Flags&dfs.FlagObject == 0 || !strings.HasPrefix(name, object.XattrPrefix))
 	}
 	if attr.Type() == dfs.TypeLink && flag != dfs.FlagCapability {
 		return dfs.EOPNOTSUPP, true
@@ -156,14 +157,4 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 func (fs *FS) withoutXattrs(ino dfs.Ino) bool {
 	attr, known := fs.cachedAttr(ino)
 	return known && attr.XattrBytes == 0 && attr.Flags&dfs.FlagObject == 0
-}
-
-// plainXattr reports whether a name can be answered by its value alone, without another rule.
-func plainXattr(name string) bool {
-	space, rest, _ := strings.Cut(name, ".")
-	switch space + "." {
-	case dfs.XattrUser, dfs.XattrTrusted, dfs.XattrSecurity:
-		return rest != "" && len(name) <= dfs.XattrNameMax && strings.IndexByte(name, 0) < 0
-	}
-	return false
 }
