@@ -189,7 +189,8 @@ func (r *request) recheckChange(folder dfs.Ino, name string) error {
 	if r.admission.addSticky(&victim); err != nil {
 		return nil // the removal finds that too
 	}
-	if err = r.recheckOwner(victim.Ino); errors.Is(err, dfs.EPERM) && r.fs.callers.UserOf(r.pid) == rights.UID {
+	ownsFolder := func(u dfs.Cred) bool { return u.UID == rights.UID }
+	if err = r.recheckOwner(victim.Ino); errors.Is(err, dfs.EPERM) && (r.uid == rights.UID || slices.ContainsFunc(r.fs.callers.Candidates(r.pid, r.uid, &victim, 0), ownsFolder)) {
 		return nil
 	}
 	return err
