@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,6 +54,11 @@ func (fs *FS) getXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 	if err, known := fs.withoutXattr(cred, ino, name); known {
 		return nil, true, err
 	}
+	if ofObject(name) {
+		if err := fs.flushIno(ctx, ino); err != nil {
+			return nil, false, err
+		}
+	}
 	held := fs.leases.Leased(ino)
 	at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.GetXattr, func(session uint64) *metapb.GetXattrRequest {
 		return &metapb.GetXattrRequest{
@@ -86,7 +92,7 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	case dfs.XattrCapability:
 		flag = dfs.FlagCapability
 	default:
-		return dfs.ENODATA, access.PlainXattr(name) && attr.XattrBytes == 0 && (attr.Flags&dfs.FlagObject == 0 || !strings.HasPrefix(name, object.XattrPrefix))
+		return dfs.ENODATA, access.PlainXattr(name) && attr.XattrBytes == 0 && (attr.Flags&dfs.FlagObject == 0 || !ofObject(name))
 	}
 	if attr.Type() == dfs.TypeLink && flag != dfs.FlagCapability {
 		return dfs.EOPNOTSUPP, true
@@ -107,8 +113,7 @@ func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 			return err
 		}
 	}
-	if name == dfs.XattrCapability || name == object.DigestXattr {
-		// A commit ends both, so the bytes that were written before go first.
+	if name == dfs.XattrCapability || ofObject(name) { // a commit ends a capability too
 		if err := fs.flushIno(ctx, ino); err != nil {
 			return err
 		}
@@ -135,9 +140,26 @@ func (fs *FS) xattr(ctx context.Context, ino dfs.Ino, m *metapb.Mutation) error 
 
 // ListXattr returns the names of all extended attributes.
 func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]string, error) {
-	if fs.withoutXattrs(ino) {
+	if attr, known := fs.cachedAttr(ino); known && attr.XattrBytes == 0 && attr.Flags&dfs.FlagObject == 0 {
 		return nil, nil
 	}
+	if in := fs.find(ino); in != nil {
+		defer in.release()
+		if in.hasUncommitted() {
+			if names, err := fs.listXattr(ctx, cred, ino); !slices.ContainsFunc(names, ofObject) {
+				return names, err
+			} else if err := in.flush(ctx); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return fs.listXattr(ctx, cred, ino)
+}
+
+// ofObject reports whether an attribute is one of S3. A commit changes those, so earlier writes must go first.
+func ofObject(name string) bool { return strings.HasPrefix(name, object.XattrPrefix) }
+
+func (fs *FS) listXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 	_, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: ino}, metapb.MetaClient.ListXattr, func(session uint64) *metapb.ListXattrRequest {
 		return &metapb.ListXattrRequest{
 			Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred),
@@ -151,10 +173,4 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 		names[i] = string(n)
 	}
 	return names, nil
-}
-
-// withoutXattrs reports whether the inode is known to have no extended attributes.
-func (fs *FS) withoutXattrs(ino dfs.Ino) bool {
-	attr, known := fs.cachedAttr(ino)
-	return known && attr.XattrBytes == 0 && attr.Flags&dfs.FlagObject == 0
 }

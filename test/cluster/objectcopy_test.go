@@ -118,6 +118,28 @@ func TestEditOfAnObjectDoesNotSurpriseItsMount(t *testing.T) {
 	})
 }
 
+// A copy would get the new bytes with the tags that make the old ones public.
+func TestAttributesOfAnObjectShowAnUnsyncedEdit(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const tags = object.XattrPrefix + "tags"
+		g, u := gatewayOn(c.cuttable(t, "gateway")), user{t, "mount", c.Client()}
+		c.bucketFolder(u.fs)
+		edited := func(key string) dfs.Ino {
+			c.ok(g.put(key, "text"))
+			ino := u.inBucket(key).Ino
+			c.ok(u.fs.SetXattr(t.Context(), kernelRoot, ino, tags, []byte("t=1"), 0))
+			u.write(u.open(ino, oRDWR), []byte("n"), 0)
+			return ino
+		}
+		value, err := u.fs.GetXattr(t.Context(), kernelRoot, edited("get"), tags)
+		c.ok(err)
+		is(u, "the tags", string(value), "t=1"+object.StaleTags)
+		names, err := u.fs.ListXattr(t.Context(), kernelRoot, edited("list"))
+		c.ok(err)
+		is(u, "the mark of the edit is listed", strings.Contains(strings.Join(names, " "), "edited"), true)
+	})
+}
+
 func TestCopiesAndChattrRaiseNoLevel(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
