@@ -117,8 +117,13 @@ func (tx *tx) trash(in, dir *row.Inode, name string) (trashed bool, err error) {
 	in.Trashed = dir.Ino
 	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
 	borders, err := tx.v.borders()
+	replaced := false
+	switch tx.c.Op.(type) {
+	case *Rename, *Publish:
+		replaced = !in.IsDir() && tx.memo.level >= TrustLevel
+	}
 	return true, cmp.Or(err, tx.hold(in),
-		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0), Borders: borders}))
+		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0), Borders: borders, Replaced: replaced}))
 }
 
 // replacedWithin is how many seconds before the birth of a file the one may have gone that it replaces.

@@ -106,7 +106,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
 			out.Entries = append(out.Entries, &adminpb.Trashed{
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
-				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(),
+				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(), Replaced: e.Replaced,
 			})
 		} else if err == nil && isMissed(v, &e) {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})

@@ -43,11 +43,19 @@ type Trashed struct {
 	Time        dfs.Time // of the removal
 	Due         int64    // when the leader may free it, in seconds since 1970
 	Borders     uint64   // the count of TableBorders at the removal
+	Replaced    bool     // another file got its name in the same step
 }
+
+// replacedBit stores Trashed.Replaced in the mode.
+const replacedBit = 1
 
 // Encode appends the stored value to b.
 func (t *Trashed) Encode(b []byte) []byte {
-	b = binary.AppendUvarint(AppendString(EncodeNumber(b, uint64(t.Mode)), t.Name), uint64(t.UID))
+	mode := t.Mode
+	if t.Replaced {
+		mode |= replacedBit
+	}
+	b = binary.AppendUvarint(AppendString(EncodeNumber(b, uint64(mode)), t.Name), uint64(t.UID))
 	if b = binary.AppendVarint(AppendTime(b, t.Time), t.Due); t.Borders != 0 {
 		b = binary.AppendUvarint(b, t.Borders)
 	}
@@ -58,6 +66,7 @@ func (t *Trashed) Encode(b []byte) []byte {
 func DecodeTrashed(folder, ino dfs.Ino, b []byte) (Trashed, error) {
 	d := Decode("trash", b)
 	t := Trashed{Folder: folder, Ino: ino, Mode: d.Uvarint32(), Name: d.String(dfs.NameMax), UID: d.Uvarint32(), Time: d.Time(), Due: d.Varint()}
+	t.Mode, t.Replaced = t.Mode&^replacedBit, t.Mode&replacedBit != 0
 	if len(d.Left) > 0 {
 		t.Borders = d.positive()
 	}

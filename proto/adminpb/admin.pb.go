@@ -6968,6 +6968,7 @@ type Trashed struct {
 	Was           []byte                 `protobuf:"bytes,8,opt,name=was,proto3" json:"was,omitempty"`                                        // the name that it had
 	RemovedNanos  uint32                 `protobuf:"varint,9,opt,name=removed_nanos,json=removedNanos,proto3" json:"removed_nanos,omitempty"` // of the second
 	BornNanos     int64                  `protobuf:"varint,10,opt,name=born_nanos,json=bornNanos,proto3" json:"born_nanos,omitempty"`         // since 1970
+	Replaced      bool                   `protobuf:"varint,11,opt,name=replaced,proto3" json:"replaced,omitempty"`                            // another file got its name in the same step; from level 13 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7070,6 +7071,13 @@ func (x *Trashed) GetBornNanos() int64 {
 		return x.BornNanos
 	}
 	return 0
+}
+
+func (x *Trashed) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
 }
 
 // UntrashRequest restores an entry of the trash, without what it contains. About a real folder, it restores the newest
@@ -8620,7 +8628,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"last_nanos\x18\x03 \x01(\x03R\tlastNanos\x12\x16\n" +
 	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x19\n" +
-	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xeb\x01\n" +
+	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\x87\x02\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8633,7 +8641,8 @@ const file_admin_proto_rawDesc = "" +
 	"\rremoved_nanos\x18\t \x01(\rR\fremovedNanos\x12\x1d\n" +
 	"\n" +
 	"born_nanos\x18\n" +
-	" \x01(\x03R\tbornNanos\"\x85\x01\n" +
+	" \x01(\x03R\tbornNanos\x12\x1a\n" +
+	"\breplaced\x18\v \x01(\bR\breplaced\"\x85\x01\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +

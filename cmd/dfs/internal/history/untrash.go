@@ -160,5 +160,14 @@ func (u *untrashing) say(cmd *cobra.Command) {
 	if len(u.skipped) > 0 {
 		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(slices.Collect(maps.Keys(u.skipped))).Error()))
 	}
+	var earlier []string
+	for _, e := range u.back {
+		if e.Replaced {
+			earlier = append(earlier, e.path)
+		}
+	}
+	if len(earlier) > 0 {
+		fmt.Fprintf(hints, "These come back in earlier versions, because the last ones have other names or have skipped the trash: %s\n", cli.Printable(namesOf(earlier).Error()))
+	}
 	u.gaps.sayClosed(hints)
 }

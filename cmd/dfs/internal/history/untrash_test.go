@@ -134,6 +134,20 @@ func TestSavesHideNoDeletion(t *testing.T) {
 	})
 }
 
+func TestRestoreNamesAFileWhoseLastVersionHasAnotherLink(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		w := newWorld(t, fs, 0)
+		d := w.make(w.top, "d", dfs.TypeDir|0o755)
+		w.make(d, "f", 0o644)
+		_, err := fs.Link(t.Context(), w.cred(), w.make(w.top, "kept", 0o644).Ino, d.Ino, "new")
+		w.did(errors.Join(err, fs.Rename(t.Context(), w.cred(), d.Ino, "new", d.Ino, "f", 0)), "save f")
+		w.remove(w.top, "d")
+		u := w.restoreOf(d.path(), 0)
+		w.ok(u.plan(t.Context()))
+		w.must(len(u.back) == 1 && len(u.left[outdated]) == 1, "%d names come back: %v", len(u.back), u.leftOut())
+	})
+}
+
 // The first try brings back the middle of a removal, which leaves a pause.
 func TestSecondTryFinishesARestoreOrFails(t *testing.T) {
 	withTrash(t, func(t *testing.T, fs *client.FS) {
@@ -177,6 +191,8 @@ type node struct {
 	gone  time.Time // zero unless it is in the trash
 	by    uint32
 	burst int
+
+	replaced bool // a rename has put it into the trash
 }
 
 func (n *node) path() string {
@@ -266,7 +282,7 @@ func (w *world) make(in *node, name string, mode uint32) *node {
 func (w *world) unname(in *node, name string) {
 	if n := in.kids[name]; n != nil {
 		if n.links--; n.links == 0 {
-			n.in, n.name, n.gone, n.by, n.burst = in, name, time.Now(), w.user, w.bursts
+			n.in, n.name, n.gone, n.by, n.burst, n.replaced = in, name, time.Now(), w.user, w.bursts, false
 			w.trash = slices.Insert(w.trash, 0, n)
 		}
 	}
@@ -317,7 +333,9 @@ func (w *world) burst() {
 			}
 			w.make(in, name, pick[uint32](w, 0o644, 0o644, 0o600))
 		case kind < 3 && n != old && !to.isBelow(n) && (old == nil || old.IsDir() == n.IsDir() && len(old.kids) == 0):
-			w.unname(to, newName)
+			if w.unname(to, newName); old != nil {
+				old.replaced = !old.IsDir()
+			}
 			delete(in.kids, name)
 			to.kids[newName], n.in, n.name = n, to, newName
 			w.did(w.fs.Rename(w.t.Context(), w.cred(), in.Ino, name, to.Ino, newName, 0), "rename %s/%s %s", in.path(), name, n.path())
@@ -385,7 +403,7 @@ func (w *world) asked(u *untrashing) (list []*node) {
 		for in := n.in; within(in.path(), u.target); in = in.in {
 			reached = reached && in.lets(u.user.UID, 4)
 		}
-		if end == nil && hidden == nil && reached && (now == nil || n.IsDir() && !now.IsDir()) {
+		if end == nil && hidden == nil && reached && (!n.replaced || n.path() == u.target) && (now == nil || n.IsDir() && !now.IsDir()) {
 			end = n
 		}
 		named := live[u.target] == nil
@@ -471,6 +489,7 @@ func (w *world) welcome(folder *node, path string, a dfs.Attr, u *untrashing) *n
 		return &node{Attr: a, in: folder, name: filepath.Base(path), kids: map[string]*node{}}
 	}
 	n := w.trash[i]
+	w.must(!n.replaced || u.all || path == u.target, "%s is back in a version that was replaced", path)
 	w.must(n.path() == path && n.hidden(u.user.UID) == nil, "%s was %s, or is not for this user", path, n.path())
 	for uid := range uint32(4) {
 		w.must(u.newReaders || uid == n.UID || !n.lets(uid, 4) || !folder.passes(uid) || n.in.passes(uid), "user %d can now read %s", uid, path)

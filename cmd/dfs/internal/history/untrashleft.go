@@ -31,6 +31,7 @@ const (
 	denied    obstacle = "not restored: %v: permission denied. Make their folders writable or restore them as root, and see lsattr"
 	overQuota obstacle = "not restored, because a quota is full: %v"
 	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
+	outdated  obstacle = "not restored: the last versions of %v, which have other names or have skipped the trash. Restore each by its path for an earlier version"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
 )
 

@@ -246,7 +246,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 		if u.next(e.path) != "" || !u.isLoss(e) {
 			continue
 		}
-		hopeless := e.name == "" || e.temporary || !e.isDir() && u.today(e.path).Mode != 0
+		hopeless := e.name == "" || e.temporary || e.Replaced || !e.isDir() && u.today(e.path).Mode != 0
 		switch {
 		case !e.asked && last != nil && slices.ContainsFunc(u.spans, func(s *adminpb.RemovalSpan) bool { return e.isIn(s) && last.isIn(s) }):
 			u.leave(notPut, e.path)
@@ -342,6 +342,8 @@ func (u *untrashing) take(e *removed) bool {
 		return true
 	case other != nil || u.today(e.path).Mode != 0:
 		u.leave(nameTaken, e.path)
+	case e.Replaced && e != u.named && !u.all:
+		u.leave(outdated, e.path)
 	case e.in == nil || u.take(e.in):
 		e.home, u.gets[e.path], u.back = e.in == nil || e.in.home, e, append(u.back, e)
 		return true
