@@ -53,7 +53,10 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		fs.views.EndWriteCall(fs.ino(h.NodeId), call)
 	}
 	if op != opLookup {
-		fs.moved.endRun(h.Pid)
+		// A walk through a stand-in asks for its permissions, and the folders below need stand-ins in the same attempt.
+		if !isStandIn(h.NodeId) || op != opGetAttr && op != opGetXattr {
+			fs.moved.endRun(h.Pid)
+		}
 		fs.last.end(h.Pid)
 	}
 	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, uid: h.Uid, unique: h.Unique &^ device.Resent}

@@ -50,6 +50,18 @@ func TestFolderThatAnotherMountHasMovedCanBeMovedOn(t *testing.T) {
 	for _, dir := range []string{a, b} {
 		must(t, unix.Access(filepath.Join(dir, "new", "open", "below"), unix.F_OK))
 	}
+	if !*full {
+		return
+	}
+	// Beside other renames the kernel cannot move the folders below it either. One walk in ten meets that.
+	spin(t, 2, func(i int) error {
+		name := fmt.Sprint("file", i)
+		return errors.Join(os.WriteFile(filepath.Join(a, name), nil, 0o644), unix.Rename(filepath.Join(b, name), filepath.Join(b, "running", name)))
+	})
+	for i, from, to := 0, "new", "done"; i < 100; i, from, to = i+1, to, from {
+		must(t, unix.Rename(filepath.Join(a, from, "open"), filepath.Join(a, to, "open")))
+		must(t, unix.Access(filepath.Join(b, to, "open", "below"), unix.F_OK))
+	}
 }
 
 // The kernel must not find one inode at source and target, and report success by itself.
