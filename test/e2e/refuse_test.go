@@ -151,7 +151,7 @@ func TestDamagedBytesNeverReachAProgram(t *testing.T) {
 				return err
 			}
 			data, err := os.ReadFile(path)
-			if err != nil {
+			if err != nil && !errors.Is(err, fs.ErrNotExist) { // the server runs, and has temporary files
 				return err
 			}
 			at := bytes.Index(data, want[300_000:300_064])
