@@ -50,10 +50,13 @@ func TestFolderThatAnotherMountHasMovedCanBeMovedOn(t *testing.T) {
 	for _, dir := range []string{a, b} {
 		must(t, unix.Access(filepath.Join(dir, "new", "open", "below"), unix.F_OK))
 	}
-	if !*full {
-		return
+	if *full {
+		walkBesideRenames(t, a, b)
 	}
-	// Beside other renames the kernel cannot move the folders below it either. One walk in ten meets that.
+}
+
+// Beside other renames the kernel cannot move the folders below a moved one either. One walk in ten meets that.
+func walkBesideRenames(t *testing.T, a, b string) {
 	spin(t, 2, func(i int) error {
 		name := fmt.Sprint("file", i)
 		return errors.Join(os.WriteFile(filepath.Join(a, name), nil, 0o644), unix.Rename(filepath.Join(b, name), filepath.Join(b, "running", name)))
