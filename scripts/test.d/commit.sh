@@ -42,7 +42,7 @@ check_scripts() {
 check_modules() {
   local module differing
   go mod tidy -diff >/dev/null || die "go.mod is not tidy: run 'go mod tidy'"
-  for module in s3 csi; do
+  for module in s3 csi mirror; do
     go -C $module mod tidy -diff >/dev/null || die "$module/go.mod is not tidy: run 'go -C $module mod tidy'"
     differing=$(awk '/^\t/ { if ($1 in had && had[$1] != $2) print $1; had[$1] = $2 }' go.mod $module/go.mod)
     [[ -z $differing ]] || die "go.mod and $module/go.mod need the same versions, so that one build serves both: $differing"
@@ -66,6 +66,7 @@ check_source() {
   phase "modules" check_modules
   lint .
   lint csi
+  lint mirror
 }
 
 # without_a_clock runs what does not care how slow the machine is.
@@ -78,7 +79,7 @@ without_a_clock() {
 
 compile_tests() {
   local module
-  for module in . s3 csi; do go -C $module list -tags suite -test -export ./... >/dev/null; done
+  for module in . s3 csi mirror; do go -C $module list -tags suite -test -export ./... >/dev/null; done
 }
 
 test_all() {
@@ -98,6 +99,7 @@ test_all() {
   wait $!
   phase "S3 gateway, with the suite of versitygw" roomy tests s3 -tags suite "${own_network[@]}" ./... &
   phase "driver for Kubernetes, with csi-sanity" roomy tests csi ./...
+  phase "backups, mirrors and imports" roomy tests mirror "${own_network[@]}" ./...
   phase "other packages with mounts" tests . -p 1 -parallel 6 "${mounts[@]}"
   wait
   phase "every test function has run" all_have_run

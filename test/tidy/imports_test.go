@@ -113,6 +113,7 @@ var table = []row{
 	{"s3/policy", ""},
 	{"s3/gateway", ". s3/policy object client client/files client/objects rpc proto/metapb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
+	{"mirror/tree", "."},
 	{"csi/kube", "internal/wait"},
 	{"csi/plugin", "internal/mounthost"},
 	{"csi/test/*", "csi/kube internal/wait"},

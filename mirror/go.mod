@@ -1,0 +1,7 @@
+module dfs/mirror
+
+go 1.26.0
+
+replace dfs => ../
+
+require dfs v0.0.0
