@@ -114,6 +114,7 @@ var table = []row{
 	{"s3/gateway", ". s3/policy object client client/files client/objects rpc proto/metapb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"mirror/tree", "."},
+	{"mirror/store", "internal/disk"},
 	{"csi/kube", "internal/wait"},
 	{"csi/plugin", "internal/mounthost"},
 	{"csi/test/*", "csi/kube internal/wait"},
@@ -157,6 +158,7 @@ var importers = map[string]string{
 	"github.com/gofiber/fiber":               "s3/gateway",
 	"github.com/valyala/fasthttp":            "s3/gateway",
 	"github.com/minio/crc64nvme":             "s3/gateway",
+	"github.com/minio/minio-go":              "mirror/store",
 	"pgregory.net/rapid":                     "", // tests only
 	"github.com/anishathalye/porcupine":      "", // tests only
 	"github.com/rogpeppe/go-internal":        "",

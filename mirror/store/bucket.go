@@ -1,0 +1,107 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+type bucket struct {
+	location     Location
+	client       minio.Core
+	name, prefix string
+}
+
+func openBucket(l Location) (Store, error) {
+	name, prefix, err := l.Bucket()
+	if err != nil {
+		return nil, err
+	}
+	client, err := NewClient(l)
+	if err != nil {
+		return nil, err
+	}
+	return &bucket{l, minio.Core{Client: client}, name, prefix}, nil
+}
+
+func (b *bucket) String() string { return b.location.URL }
+
+func (b *bucket) explain(ctx context.Context, verb, name string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	}
+	return fmt.Errorf("cannot %s s3://%s/%s%s: %w", verb, b.name, b.prefix, name, b.location.Explain(err))
+}
+
+func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
+	sum := md5.Sum(data) // the one checksum that all servers verify. A bucket with object locks demands it
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)),
+		base64.StdEncoding.EncodeToString(sum[:]), "", minio.PutObjectOptions{DisableContentSha256: true})
+	return b.explain(ctx, "write", name, err)
+}
+
+func (b *bucket) Get(ctx context.Context, name string, bytesMax int64) ([]byte, error) {
+	var data []byte
+	err := b.get(ctx, name, minio.GetObjectOptions{}, func(body io.Reader) (err error) {
+		data, err = io.ReadAll(io.LimitReader(body, bytesMax+1))
+		return err
+	})
+	if err == nil && int64(len(data)) > bytesMax {
+		err = fmt.Errorf("it has more than %d bytes", bytesMax)
+	}
+	return data, b.explain(ctx, "read", name, err)
+}
+
+func (b *bucket) ReadAt(ctx context.Context, name string, p []byte, off int64) error {
+	if len(p) == 0 {
+		return nil
+	}
+	var options minio.GetObjectOptions
+	if err := options.SetRange(off, off+int64(len(p))-1); err != nil {
+		return err
+	}
+	return b.explain(ctx, "read", name, b.get(ctx, name, options, func(body io.Reader) error {
+		_, err := io.ReadFull(body, p)
+		return err
+	}))
+}
+
+// get asks again if the body breaks off. The client does so only up to the header of the answer.
+func (b *bucket) get(ctx context.Context, name string, options minio.GetObjectOptions, read func(io.Reader) error) error {
+	for attempt := 1; ; attempt++ {
+		body, _, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, options)
+		if err != nil {
+			return err
+		}
+		if err = errors.Join(read(body), body.Close()); err == nil || attempt == attemptsMax || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (b *bucket) List(ctx context.Context, dir string) (names []string, err error) {
+	prefix := b.prefix + dir + "/"
+	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+		if object.Err != nil {
+			return nil, b.explain(ctx, "list", dir, object.Err)
+		}
+		if name := strings.TrimPrefix(object.Key, prefix); name != "" && !strings.Contains(name, "/") {
+			names = append(names, name)
+		}
+	}
+	return names, context.Cause(ctx) // the listing ends silently with ctx
+}
+
+func (b *bucket) Remove(ctx context.Context, name string) error {
+	return unlessMissing(b.explain(ctx, "remove", name, b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})))
+}

@@ -1,0 +1,149 @@
+package store
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+const (
+	dialTimeout  = 10 * time.Second
+	stallTimeout = 30 * time.Second // without a byte in either direction. A slow link may take as long as it needs
+	attemptsMax  = 4
+)
+
+// Bucket splits a URL "s3://bucket/prefix". The prefix is empty, or ends with a slash.
+func (l Location) Bucket() (bucket, prefix string, err error) {
+	rest, ok := strings.CutPrefix(l.URL, "s3://")
+	bucket, prefix, _ = strings.Cut(rest, "/")
+	if !ok || s3utils.CheckValidBucketName(bucket) != nil || strings.Contains(bucket, ":") {
+		return "", "", errors.New("the place must be s3://BUCKET/PREFIX, with a valid name of a bucket")
+	}
+	if prefix != "" && !strings.HasSuffix(prefix, "/") {
+		prefix += "/"
+	}
+	return bucket, prefix, nil
+}
+
+// NewClient returns a client of the location's endpoint. It uses the given keys, and looks for no others.
+// A request that stalls fails. Pass its errors through Explain.
+func NewClient(l Location) (*minio.Client, error) { return newClient(l, stallTimeout, attemptsMax) }
+
+func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, error) {
+	endpoint := l.Endpoint
+	if !strings.Contains(endpoint, "://") {
+		endpoint = "https://" + endpoint
+	}
+	// The message does not repeat the endpoint, which may have a password in it.
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/")+u.RawQuery != "" || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, errors.New("a bucket needs an endpoint of the form https://HOST[:PORT] or http://HOST[:PORT], such as https://s3.amazonaws.com")
+	}
+	if (l.AccessKey == "") != (l.SecretKey == "") {
+		return nil, errors.New("a bucket needs both an access key and a secret key")
+	}
+	var roots *x509.CertPool
+	if len(l.CACert) > 0 {
+		if roots, err = x509.SystemCertPool(); err != nil {
+			roots = x509.NewCertPool()
+		}
+		if !roots.AppendCertsFromPEM(l.CACert) {
+			return nil, errors.New("the CA certificate of the endpoint is not in PEM format")
+		}
+	}
+	return minio.New(u.Host, &minio.Options{
+		Creds:      credentials.NewStaticV4(l.AccessKey, l.SecretKey, ""),
+		Secure:     u.Scheme == "https",
+		Region:     l.Region,
+		MaxRetries: attempts,
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment,
+			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				return stallConn{conn, stall}, nil
+			},
+			TLSClientConfig:     &tls.Config{RootCAs: roots},
+			MaxIdleConnsPerHost: 64,
+			IdleConnTimeout:     stall / 2,
+			DisableCompression:  true, // an object with Content-Encoding must come as it is stored
+		},
+	})
+}
+
+// stallConn fails when nothing moves. A write also extends the read that waits for the answer meanwhile.
+type stallConn struct {
+	net.Conn
+	stall time.Duration
+}
+
+func (c stallConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall))
+	return c.Conn.Read(p)
+}
+
+func (c stallConn) Write(p []byte) (written int, err error) {
+	for part := range slices.Chunk(p, 64<<10) {
+		_ = c.SetDeadline(time.Now().Add(c.stall))
+		n, err := c.Conn.Write(part)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// Explain turns an error of a client into one for the admin, which wraps an error of this package or fs.ErrNotExist if one fits.
+func (l Location) Explain(err error) error {
+	if err == nil || errors.Is(err, context.Canceled) {
+		return err
+	}
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Errorf("the certificate of %s is not trusted: %w", l.Endpoint, untrusted.Err)
+	}
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return fmt.Errorf("%w from %s: %w", ErrUnreachable, l.Endpoint, failed.Err)
+	}
+	if _, ok := errors.AsType[net.Error](err); ok {
+		return fmt.Errorf("%w from %s: %w", ErrUnreachable, l.Endpoint, err)
+	}
+	answer, ok := errors.AsType[minio.ErrorResponse](err)
+	if !ok {
+		return err
+	}
+	says := answer.Code + ": " + answer.Message
+	if l.SecretKey != "" {
+		says = strings.ReplaceAll(says, l.SecretKey, "***")
+	}
+	says = fmt.Sprintf("%s says %.300q", l.Endpoint, says)
+	switch {
+	case answer.Code == minio.NoSuchKey:
+		return fs.ErrNotExist
+	case answer.Code == minio.NoSuchBucket:
+		return fmt.Errorf("%w at %s", ErrNoBucket, l.Endpoint)
+	case answer.StatusCode == http.StatusInsufficientStorage, strings.Contains(answer.Code, "QuotaExceeded"):
+		return fmt.Errorf("%w: %s", ErrFull, says)
+	case answer.Code == "InvalidAccessKeyId":
+		return fmt.Errorf("%w: %s does not know the access key", ErrDenied, l.Endpoint)
+	case answer.Code == "SignatureDoesNotMatch":
+		return fmt.Errorf("%w: the secret key for %s is wrong", ErrDenied, l.Endpoint)
+	case answer.StatusCode == http.StatusForbidden, answer.StatusCode == http.StatusUnauthorized:
+		return fmt.Errorf("%w: %s", ErrDenied, says)
+	}
+	return errors.New(says)
+}
