@@ -14,6 +14,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -74,7 +75,7 @@ func (l *Leader) putEvent(ctx context.Context, table uint32, kept, replaces uint
 		last, err := v.LastEntry(table)
 		key = cmp.Or(replaces, last+1)
 		have, haveErr := v.Entry(table, key)
-		e, encodeErr := entryOf(have, event)
+		e, encodeErr := duty.NextEntry(have, event)
 		old, oldErr := oldEntries(v, table, key, kept)
 		return append(old, e), cmp.Or(err, haveErr, encodeErr, oldErr)
 	})
@@ -157,7 +158,7 @@ func (l *Leader) WriteRefusals(ctx context.Context) error {
 				last++
 				have.Key = last
 			}
-			e, err := entryOf(have, event)
+			e, err := duty.NextEntry(have, event)
 			if err != nil {
 				return nil, err
 			}

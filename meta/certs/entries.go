@@ -1,53 +1,19 @@
 package certs
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/authpb"
-	"dfs/rpc"
 )
 
-// entryOf returns the next revision of an entry.
-func entryOf(have meta.Entry, m proto.Message) (meta.Entry, error) {
-	b, err := proto.Marshal(m)
-	return meta.Entry{Table: have.Table, Key: have.Key, Revision: have.Revision + 1, Value: b}, err
-}
-
-// ChangeEntries proposes what fn makes of the newest state, and tries again when another change was faster.
+// ChangeEntries is duty.ChangeEntries in the leader's term.
 func (l *Leader) ChangeEntries(ctx context.Context, fn func(meta.View) ([]meta.Entry, error)) error {
-	s := l.s
-	if err := l.term.Need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
-		return s.group.Failure(err)
-	}
-	for range authTries {
-		var changes []meta.Entry
-		var refused error
-		err := s.group.Read(ctx, func(v meta.View) error {
-			changes, refused = fn(v)
-			return nil
-		})
-		if err = errors.Join(refused, err); err != nil {
-			return cmp.Or(refused, err)
-		}
-		if len(changes) == 0 {
-			return nil
-		}
-		r, err := s.group.Propose(ctx, &meta.PutEntries{Entries: changes})
-		if err != nil {
-			return s.group.Failure(err)
-		}
-		if r.Errno != dfs.EAGAIN {
-			return r.Errno.Err()
-		}
-	}
-	return rpc.Unavailable("other changes were faster: try again")
+	return duty.ChangeEntries(ctx, l.term, fn)
 }
 
 // certificatesIn returns those of all certificates that are wanted.
@@ -83,7 +49,7 @@ func changedCertificate(v meta.View, id uint64, change func(*authpb.Certificate)
 		return nil, err
 	}
 	change(c)
-	e, err := entryOf(have, c)
+	e, err := duty.NextEntry(have, c)
 	return []meta.Entry{e}, err
 }
 
@@ -96,7 +62,7 @@ func MaybeRenewed(v meta.View, authorities []string) (ops []meta.Op, err error) 
 			return true, nil
 		}
 		c.Authority = ""
-		e, err := entryOf(e, c)
+		e, err := duty.NextEntry(e, c)
 		ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{e}})
 		return true, err
 	})

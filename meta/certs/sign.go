@@ -15,6 +15,7 @@ import (
 	"dfs/auth"
 
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -22,7 +23,6 @@ import (
 // Bounds of certificates.
 const (
 	EntriesAll = 1 << 16 // certificates, tokens or events in one reply
-	authTries  = 8       // when two changes meet
 
 	repeatSeconds = 10 * 60 // so long a program may ask again for a certificate whose reply it has lost
 )
@@ -128,7 +128,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		if have.Revision != 0 && (old.Role != c.Role || role != auth.Chunk && role != auth.Master) {
 			return nil, status.Error(codes.PermissionDenied, "another program has a certificate with this id")
 		}
-		e, err := entryOf(have, c)
+		e, err := duty.NextEntry(have, c)
 		return append(changes, e), err
 	})
 	if err != nil {
@@ -179,7 +179,7 @@ func (s *Service) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb.Jo
 			return nil, err
 		}
 		c.Authority = authority.ID()
-		e, err := entryOf(have, c)
+		e, err := duty.NextEntry(have, c)
 		return []meta.Entry{e}, err
 	}); err != nil {
 		return nil, err

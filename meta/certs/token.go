@@ -19,6 +19,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/meta/guard"
 	"dfs/proto/authpb"
 	"dfs/rpc"
@@ -70,7 +71,7 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 		if err != nil || have.Revision != 0 {
 			return nil, cmp.Or(err, rpc.Unavailable("try again")) // the number is taken, which is rare
 		}
-		e, err := entryOf(have, t)
+		e, err := duty.NextEntry(have, t)
 		return []meta.Entry{e}, err
 	})
 	if err != nil {
@@ -204,7 +205,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now guard.
 	default:
 		t.Roles = slices.DeleteFunc(t.Roles, func(n uint32) bool { return n == uint32(auth.Master) })
 	}
-	e, err = entryOf(e, t)
+	e, err = duty.NextEntry(e, t)
 	return usedToken{t, e, role}, err
 }
 

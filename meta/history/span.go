@@ -2,13 +2,13 @@ package history
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 )
 
@@ -39,22 +39,12 @@ func spansOf(v meta.View, folder dfs.Ino) ([]*adminpb.RemovalSpan, error) {
 // noteSpan works at any level, because older masters ignore the table.
 func (k *Keeper) noteSpan(ctx context.Context, by uint32, folder dfs.Ino, s *adminpb.RemovalSpan) error {
 	s = &adminpb.RemovalSpan{Uid: s.Uid, FirstNanos: s.FirstNanos, LastNanos: s.LastNanos, Folder: uint64(folder), NotedBy: by}
-	for {
-		var e meta.Entry
-		err := k.group.Read(ctx, func(v meta.View) (err error) {
-			var spans []*adminpb.RemovalSpan
-			if e, spans, err = spanEntry(v, folder); err != nil {
-				return err
-			}
+	return duty.ChangeEntries(ctx, k.term.Term, func(v meta.View) ([]meta.Entry, error) {
+		e, spans, err := spanEntry(v, folder)
+		if err == nil {
 			spans = append(slices.DeleteFunc(spans, func(old *adminpb.RemovalSpan) bool { return proto.Equal(old, s) }), s)
-			e.Value, err = proto.Marshal(&adminpb.TrashReply{Spans: spans[max(len(spans)-spansEach, 0):]})
-			return err
-		})
-		if e.Revision++; err == nil {
-			_, err = k.term.Keep(ctx, &meta.PutEntries{Entries: []meta.Entry{e}})
+			e, err = duty.NextEntry(e, &adminpb.TrashReply{Spans: spans[max(len(spans)-spansEach, 0):]})
 		}
-		if !errors.Is(err, dfs.EAGAIN) {
-			return err
-		}
-	}
+		return []meta.Entry{e}, err
+	})
 }
