@@ -33,9 +33,10 @@ type conversion struct {
 	safest    map[dfs.Ino]linkedFile // see safestLayouts; nil: not needed yet
 	relinked  atomic.Bool            // safest lacks a name
 
-	mu   sync.Mutex
-	job  meta.Job
-	over map[dfs.Ino]bool // files that could not be converted
+	mu    sync.Mutex
+	job   meta.Job
+	over  map[dfs.Ino]bool // files that could not be converted
+	begun map[dfs.Ino]bool // files that have got their policy before the walk, which counts them as changed
 }
 
 // run does what is left of the job.
@@ -388,7 +389,12 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 		return err
 	}
 	if k.as || c.isSkipped(ino) {
-		c.change(func(j *meta.Job) { j.Files++ })
+		c.change(func(j *meta.Job) {
+			if j.Files++; k.as && c.begun[ino] {
+				j.Changed++
+			}
+			delete(c.begun, ino)
+		})
 		return nil
 	}
 	var moved dfs.Moved
@@ -404,6 +410,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 			j.Files++
 			j.Changed++
 			j.Left += moved.Left
+			delete(c.begun, ino)
 		})
 	case ctx.Err() != nil:
 		return ctx.Err()

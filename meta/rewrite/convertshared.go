@@ -157,7 +157,12 @@ func byLayout(pieces []repair.Piece, files map[dfs.Ino]sharer) map[dfs.Layout][]
 // convertPieces moves a batch. After some attempts that fail it skips the files, of which the walk would copy each.
 func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, layout dfs.Layout, files map[dfs.Ino]sharer) error {
 	write := func(ctx context.Context, list []dfs.FileExtent, use func(dfs.Ino) error) error {
-		return c.mover.CopyBytesAs(ctx, list, layout, use)
+		return c.mover.CopyBytesAs(ctx, list, layout, func(holder dfs.Ino) error {
+			if err := c.setPolicies(ctx, batch, layout, files); err != nil {
+				return err
+			}
+			return use(holder)
+		})
 	}
 	err := c.attempt(ctx, func(ctx context.Context) error { return repair.MoveTogether(ctx, c.jobs.group, write, batch) })
 	if ctx.Err() != nil {
@@ -175,4 +180,45 @@ func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, la
 	}
 	c.moved(bytes)
 	return c.saveIfDue(ctx)
+}
+
+// setPolicies gives the users of a batch their new policy before their bytes move, so that none claims more redundancy than it
+// has. A safer policy waits for the file's own conversion, because it would overstate the file's other bytes.
+func (c *conversion) setPolicies(ctx context.Context, batch []repair.Piece, layout dfs.Layout, files map[dfs.Ino]sharer) error {
+	users := map[dfs.Ino]bool{}
+	for _, p := range batch {
+		for _, r := range p.Rows() {
+			if r.Last == 0 {
+				users[files[r.Body].ino] = true
+			}
+		}
+	}
+	for page := range slices.Chunk(slices.Sorted(maps.Keys(users)), convertPage) {
+		var ops []meta.Op
+		err := c.jobs.group.Node().LocalRead(func(v meta.View) error {
+			for _, ino := range page {
+				if a, err := v.GetAttr(ino); meta.FailureOf(err) != nil {
+					return err
+				} else if err == nil && a.Layout != layout && a.Layout.Parity() >= layout.Parity() {
+					ops = append(ops, &meta.SetPolicy{Ino: ino, Layout: layout, KeepTimes: true})
+				}
+			}
+			return nil
+		})
+		var replies []meta.Reply
+		if err == nil && len(ops) > 0 {
+			replies, err = c.jobs.change(ctx, dfs.Cred{Checked: true}, ops)
+		}
+		for _, r := range replies {
+			if r.Errno == dfs.OK {
+				c.change(func(*meta.Job) { c.begun[r.Attr.Ino] = true })
+			} else if r.Errno != dfs.ESTALE { // else removed meanwhile
+				err = r.Errno
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -40,6 +40,9 @@ type Mover interface {
 // OpenMover returns a mover for the cluster.
 type OpenMover func(context.Context) (Mover, error)
 
+// Change carries out changes of attributes, after it has recalled their leases. The replies have the refusals.
+type Change func(context.Context, dfs.Cred, []meta.Op) ([]meta.Reply, error)
+
 // errJobChanged says that an admin has paused or ended the job, or that another leader runs it.
 var errJobChanged = errors.New("the job was changed meanwhile")
 
@@ -51,6 +54,7 @@ type Jobs struct {
 	kick  wait.Kick // wakes Run
 
 	restoring func(v meta.View, path string) (bool, error)
+	change    Change
 
 	mu      sync.Mutex
 	id      uint64 // of the running job; 0: none
@@ -63,8 +67,8 @@ type Jobs struct {
 }
 
 // NewJobs returns the runner of a term. restoring reports whether a restore may still bring files to a path.
-func NewJobs(t *duty.Term, open OpenMover, restoring func(meta.View, string) (bool, error)) *Jobs {
-	return &Jobs{term: t, group: t.Group(), open: open, restoring: restoring, kick: wait.NewKick()}
+func NewJobs(t *duty.Term, open OpenMover, change Change, restoring func(meta.View, string) (bool, error)) *Jobs {
+	return &Jobs{term: t, group: t.Group(), open: open, change: change, restoring: restoring, kick: wait.NewKick()}
 }
 
 // Wake says that there is a new job.
@@ -122,7 +126,7 @@ func (j *Jobs) runJob(job *meta.Job) error {
 	} else if again == nil || again.ID != job.ID || again.Revision != job.Revision {
 		return errJobChanged
 	}
-	c := &conversion{jobs: j, job: *job, saved: time.Now(), over: map[dfs.Ino]bool{}}
+	c := &conversion{jobs: j, job: *job, saved: time.Now(), over: map[dfs.Ino]bool{}, begun: map[dfs.Ino]bool{}}
 	err := c.run(ctx)
 	if err != nil && ctx.Err() != nil && j.term.Context().Err() == nil {
 		return errJobChanged

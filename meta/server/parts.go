@@ -39,7 +39,7 @@ func (l *leadership) addParts() {
 	if s.cfg.Mover != nil {
 		defrag.Open = s.openMover
 	}
-	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.duties, s.openMover, history.IsRestoring)
+	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.duties, s.openMover, l.change, history.IsRestoring)
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },

@@ -70,3 +70,25 @@ func TestFileWithManyNamesIsConvertedOnce(t *testing.T) {
 		u.reads("/d/f", data)
 	})
 }
+
+func TestNoCloneClaimsMoreRedundancyThanItsBytesHave(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		u.writeFile("/image", content(1, 5000))
+		two, _ := dfs.ParseLayout("copies=2")
+		for _, name := range []string{"a", "b"} {
+			u.ok("policy", u.fs.SetPolicy(t.Context(), root, u.mkdir(dfs.RootIno, name), two))
+			c.jobIs(c.startTree("/"+name, cloneOf("/image", "f")), "done")
+		}
+		before, err := u.fs.Stat(t.Context(), "/b/f")
+		c.ok(err)
+		c.jobIs(c.startJob("/a"), "done")
+		for _, path := range []string{"/image", "/a/f", "/b/f"} {
+			a, err := u.fs.Stat(t.Context(), path)
+			c.ok(err)
+			is(u, "the layouts of "+path, fmt.Sprint(c.layoutsOf(path)), fmt.Sprint(map[dfs.Layout]bool{a.Layout: true}))
+			is(u, "its ctime has changed", a.Ino == before.Ino && a.Ctime != before.Ctime, false)
+		}
+		c.sound()
+	})
+}
