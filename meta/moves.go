@@ -42,7 +42,7 @@ func (tx *tx) followsMoves() bool {
 	return tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&dfs.RuleTrash != 0)
 }
 
-// expectCopy notes a rename that fails with EXDEV. It is the only row that a refused operation writes.
+// expectCopy notes a rename that fails with EXDEV. No other refused operation writes rows.
 func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
 	if !tx.followsMoves() {
 		return nil

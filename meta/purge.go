@@ -133,32 +133,3 @@ func (v View) Purged(ino dfs.Ino) bool {
 	row, err := v.Rows.Get(row.Key1(row.KindInode, uint64(ino)))
 	return err == nil && row == nil
 }
-
-// EachName calls fn for the inode of a name in a folder, or with an empty name for those of all. It reads no inode, so it
-// also has those that a snapshot lacks.
-func (v View) EachName(folder dfs.Ino, name string, fn func(ino dfs.Ino, dir bool)) error {
-	lo, hi := row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder))
-	if name != "" {
-		lo, hi = row.Key2(row.KindDentry, uint64(folder), v.Hash(name)), row.Key2(row.KindDentry, uint64(folder), v.Hash(name)+1)
-	}
-	return v.Rows.Scan(lo, hi, func(_, b []byte) (bool, error) {
-		list, err := row.DecodeDentries(b)
-		for _, e := range list {
-			if name == "" || name == e.Name {
-				fn(e.Ino, e.Mode == dfs.TypeDir)
-			}
-		}
-		return true, err
-	})
-}
-
-// EachTrashedIn is EachName for the trash of a folder, until fn returns false.
-func (v View) EachTrashedIn(folder dfs.Ino, name string, fn func(Trashed) bool) error {
-	if name != "" {
-		return v.eachTrashedAs(folder, name, fn)
-	}
-	return v.Rows.Scan(row.Key1(row.KindTrash, uint64(folder)), row.After(row.KindTrash, uint64(folder)), func(k, b []byte) (bool, error) {
-		t, err := row.DecodeTrashed(folder, dfs.Ino(row.Number(k, 1)), b)
-		return err == nil && fn(t), err
-	})
-}

@@ -41,6 +41,9 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 		return tx.attr(r.source), nil // two names of one inode: rename(2) does nothing
 	}
 	if err := r.allowed(); err == dfs.EXDEV && o.Flags&dfs.RenameExchange == 0 {
+		if !r.source.IsDir() { // mv will copy it, and take its name away
+			err = cmp.Or(tx.noteMove(r.source, r.from, o.Name, r.from, o.Name), err)
+		}
 		return Reply{}, cmp.Or(tx.expectCopy(r.source, r.to, o.NewName), err)
 	} else if err != nil {
 		return Reply{}, err
@@ -270,7 +273,7 @@ func (r *renaming) replace() error {
 	tx.changeDir(r.from, left, -dirs)
 	tx.changeDir(r.to, entries, dirs-gone)
 	r.moved(r.source, r.to)
-	return tx.noteMove(r.source, r.from, r.Name, r.to, r.NewName)
+	return cmp.Or(tx.noteMove(r.source, r.from, r.Name, r.to, r.NewName), tx.noteSave(r.source, r.target))
 }
 
 // whiteout puts character device 0,0 at the old name. A union file system then shows no file there.

@@ -47,21 +47,44 @@ func (tx *tx) noteMove(in, from *row.Inode, old string, to *row.Inode, name stri
 			return tx.addPlace(t, from, old)
 		}
 		if !exists {
-			if has, err := tx.hasPast(in); !has || err != nil {
+			if has, err := tx.hasPast(in, from, old); !has || err != nil {
 				return false, err
 			}
 		}
-		t.Drop(from.Ino, old)
+		if t.Drop(from.Ino, old, trail.Left+old); old != "" {
+			if _, err := tx.addPlace(t, from, trail.Left+old); err != nil {
+				return false, err
+			}
+		}
 		t.Drop(to.Ino, name)
 		return tx.addPlace(t, to, name)
 	})
 }
 
-// hasPast reports whether a snapshot may have a file. Most renames are of new files, which need no search of old rows.
-func (tx *tx) hasPast(in *row.Inode) (bool, error) {
+// noteSave gives a file a trail if the one that it replaces has one: no snapshot may know that the name has a past.
+func (tx *tx) noteSave(in, old *row.Inode) error {
+	if old == nil || old.IsDir() {
+		return nil
+	}
+	return tx.changeTrail(old, func(_ *trail.Trail, had bool) (bool, error) {
+		return false, tx.changeTrail(in, func(_ *trail.Trail, has bool) (bool, error) { return had && !has, nil })
+	})
+}
+
+// hasPast reports whether a snapshot may have a file, or history has the name that it leaves.
+func (tx *tx) hasPast(in, dir *row.Inode, name string) (has bool, _ error) {
 	holder, err := tx.memo.Holder(tx.v, in.Area, row.AnySnapshot)
-	if err != nil || holder == 0 {
-		return false, err
+	if found := func(Trashed) bool { has = true; return false }; name != "" && tx.memo.Rules&dfs.RuleTrash != 0 {
+		err = cmp.Or(err, tx.v.EachTrashedAs(dir.Ino, name, found), tx.v.EachTrashedAs(dir.Ino, name+trail.Backup, found))
+	}
+	if has || err != nil || holder == 0 {
+		return has, err
+	}
+	if name != "" {
+		k := row.Key2(row.KindDentry, uint64(dir.Ino), tx.v.Hash(name))
+		if old, _, err := tx.v.Rows.Last(row.OldKey(k, 0), row.OldKey(k, row.AnySnapshot)); old != nil || err != nil {
+			return true, err
+		}
 	}
 	if s, err := tx.v.Snapshot(holder); !IsVerdict(err) && (err != nil || in.Btime.Sec > s.Time.Sec+birthSkew) {
 		return false, err

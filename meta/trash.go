@@ -142,7 +142,7 @@ func (tx *tx) oldEnough(in *row.Inode, folder dfs.Ino, name string) (old bool, e
 	old = in.Mtime.Sec <= now-dfs.TrashAge
 	for _, name := range [...]string{name, name + "~"} {
 		if !old && err == nil {
-			err = tx.v.eachTrashedAs(folder, name, func(t Trashed) bool {
+			err = tx.v.EachTrashedAs(folder, name, func(t Trashed) bool {
 				old = t.Mode != dfs.TypeDir && t.Time.Sec >= in.Btime.Sec-replacedWithin
 				return false
 			})
@@ -347,7 +347,7 @@ func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home, replaces
 	if err := tx.unhold(in); err != nil {
 		return Reply{}, err
 	}
-	in.Trashed = 0
+	in.Trashed, in.S3.Outdone = 0, in.S3.Outdone && tx.memo.level < TrustLevel // else S3 would not show it
 	tx.keeper.noteNamed(in)
 	tx.change(in)
 	if err := tx.giveName(in, parent, b, name); err != nil {

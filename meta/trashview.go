@@ -34,8 +34,8 @@ func (v View) hasTrash(folder dfs.Ino) (bool, error) {
 	return k != nil, err
 }
 
-// eachTrashedAs calls fn for the entries that had a name in a folder, the newest first, until it returns false.
-func (v View) eachTrashedAs(folder dfs.Ino, name string, fn func(Trashed) bool) error {
+// EachTrashedAs calls fn for the entries that had a name in a folder, the newest first, until it returns false.
+func (v View) EachTrashedAs(folder dfs.Ino, name string, fn func(Trashed) bool) error {
 	hash := v.Hash(name)
 	for hi := row.Key2(row.KindTrashName, uint64(folder), hash+1); ; {
 		k, _, err := v.Rows.Last(row.Key2(row.KindTrashName, uint64(folder), hash), hi)
@@ -57,7 +57,7 @@ func (v View) TrashedAs(folder dfs.Ino, name string) (found Trashed, err error) 
 			return t, nil
 		}
 	}
-	err = v.eachTrashedAs(folder, name, func(t Trashed) bool { found = t; return false })
+	err = v.EachTrashedAs(folder, name, func(t Trashed) bool { found = t; return false })
 	if found.Ino == 0 {
 		err = orVerdict(err, dfs.ENOENT)
 	}

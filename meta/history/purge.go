@@ -24,7 +24,7 @@ import (
 // purgeBatch is how many files one proposal purges.
 const purgeBatch = 32
 
-// Purge removes the files that were at a path from all snapshots and the trash.
+// Purge removes the files that were at a path from all snapshots and the trash. It also returns a reply if it fails after it has begun.
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
 	var reply *adminpb.PurgeReply
 	err := k.afterJobs(ctx, func() (job *meta.TreeJob, err error) {
@@ -73,13 +73,23 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
 		return nil, nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
 	}
-	if err == nil && !req.DryRun {
+	if err != nil {
+		return nil, nil, duty.RefusedFor(err)
+	}
+	if len(copies.Earlier) > 0 {
+		notes = append(notes, earlierText(copies.Earlier))
+	}
+	if !req.DryRun {
 		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
 			err = k.checkPurged(ctx, place, snapshots, req.Recursive)
 		}
 	}
-	if err == nil && late != "" && (!req.DryRun || len(copies.Inodes) == 0) { // what was found is purged all the same
-		return nil, nil, errLate(late)
+	switch {
+	case err != nil, req.DryRun && len(copies.Inodes) > 0: // what was found is purged all the same
+	case late != "":
+		err = errLate(late)
+	case len(copies.Earlier) > 0:
+		err = status.Errorf(codes.FailedPrecondition, "no version is left at this path, but %s", earlierText(copies.Earlier))
 	}
 	return &adminpb.PurgeReply{Notes: notes, Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, nil, duty.RefusedFor(err)
 }
@@ -97,6 +107,15 @@ func bucketFolders(v meta.View) (list []dfs.Ino, err error) {
 		return true, meta.FailureOf(err)
 	})
 	return list, err
+}
+
+// earlierText names the paths that may still have older versions.
+func earlierText(paths []string) string {
+	var left leftout.Names
+	for _, path := range paths {
+		left.Add(path)
+	}
+	return fmt.Sprintf("files that saves may have replaced stay under earlier names: %v. Purge these too, with --root, unless they are unrelated", &left)
 }
 
 // straysText warns of files that have lived on elsewhere.

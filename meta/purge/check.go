@@ -16,7 +16,7 @@ func HasFiles(then meta.View, top dfs.Ino, stop func() error) (bool, error) {
 		if in != nil && !in.IsDir() {
 			return true, err
 		} else if in != nil {
-			err = then.EachName(in.Ino, "", func(ino dfs.Ino, _ bool) {
+			err = eachName(then, in.Ino, "", func(ino dfs.Ino, _ bool) {
 				if !seen[ino] {
 					todo, seen[ino] = append(todo, ino), true
 				}

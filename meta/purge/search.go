@@ -29,6 +29,7 @@ type Copies struct {
 	Folders   bool            // the path was a folder too
 	Removal   *meta.TreeJob   // a job that holds a tree on the way, so the rest is not valid; nil: none
 	Strays    []Stray         // among the inodes
+	Earlier   []string        // former paths of the inodes, at which files stay that may be their older versions
 }
 
 // A visit is a folder with the rest of the path. Without a rest, the folder was at the target or below it.
@@ -42,7 +43,8 @@ type search struct {
 	v       meta.View
 	below   bool
 	trails  *trails
-	uploads *uploadSearch
+	uploads *uploadSearch // nil: not wanted
+	stop    func() error
 
 	until   map[visit]trail.Moment
 	todo    []visit
@@ -58,24 +60,34 @@ type search struct {
 	folders bool
 }
 
-// Find finds the files that were at a target, and with below those below it, until stop fails. Of the snapshots of
-// folders it needs those whose paths lie on the way to the target or below it. buckets has the folders of all buckets.
-func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []dfs.Ino, below bool, stop func() error) (c Copies, err error) {
-	s := &search{
-		v: v, below: below, uploads: newUploadSearch(below),
+func newSearch(v meta.View, stop func() error) *search {
+	return &search{
+		v: v, stop: stop,
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
 		seen: map[dfs.Ino]uint64{}, before: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
 	}
+}
+
+// run makes all visits.
+func (s *search) run() (err error) {
+	for ; len(s.todo) > 0 && err == nil; s.todo = s.todo[1:] {
+		delete(s.queued, s.todo[0])
+		err = cmp.Or(s.stop(), s.read(s.todo[0]))
+	}
+	return err
+}
+
+// Find finds the files that were at a target, and with below those below it, until stop fails. Of the snapshots of
+// folders it needs those whose paths lie on the way to the target or below it. buckets has the folders of all buckets.
+func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []dfs.Ino, below bool, stop func() error) (c Copies, err error) {
+	s := newSearch(v, stop)
+	s.below, s.uploads = below, newUploadSearch(below)
 	if s.trails, err = readTrails(v, stop); err != nil {
 		return c, err
 	}
 	s.home = homeOf(v, place)
 	s.begin(place, snapshots)
-	for ; len(s.todo) > 0 && err == nil; s.todo = s.todo[1:] {
-		delete(s.queued, s.todo[0])
-		err = cmp.Or(stop(), s.read(s.todo[0]))
-	}
-	if err == nil {
+	if err = s.run(); err == nil {
 		c.Removal, err = s.removal()
 	}
 	if err != nil || c.Removal != nil {
@@ -98,6 +110,9 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 		if err = cmp.Or(err, stop(), s.noteStray(&c, ino, restored)); err != nil {
 			return c, err
 		}
+	}
+	if c.Earlier, err = s.earlier(place); err != nil {
+		return c, err
 	}
 	var relatives, last []dfs.Ino
 	for _, ino := range c.Inodes {
@@ -220,7 +235,7 @@ func (s *search) read(at visit) error {
 			err = cmp.Or(err, s.readSnapshot(at, having[len(having)-1], name, rest))
 		}
 		for _, number := range slices.Concat(versions...) { // uploads come and go without a change of the bucket's folder
-			if name != "" {
+			if name != "" && s.uploads != nil {
 				err = cmp.Or(err, s.uploads.noteBucket(s.v.At(number), at.folder, path.Join(name, rest)))
 				_, err = duty.Verdict(err)
 			}
@@ -245,8 +260,8 @@ func (s *search) addSource(at visit) {
 // readMoved adds the inodes whose trails have a name of a folder. Here and below, the empty name means all.
 func (s *search) readMoved(at visit, name, rest string) {
 	until := s.until[at]
-	for _, stay := range s.trails.in[at.folder] {
-		if (name == "" || name == stay.name) && stay.from <= until.Nanos {
+	for _, stay := range s.trails.in[spot{at.folder, name}] {
+		if stay.from <= until.Nanos {
 			s.add(stay.ino, stay.dir, rest, trail.Moment{Snapshot: min(until.Snapshot, stay.to.Snapshot), Nanos: min(until.Nanos, stay.to.Nanos)})
 		}
 	}
@@ -262,8 +277,8 @@ func (s *search) readPresent(at visit, name, rest string) error {
 			s.here[ino] = s.here[ino] || rest == "" && !s.away
 		}
 	}
-	return cmp.Or(s.v.EachName(at.folder, name, func(ino dfs.Ino, dir bool) { add(ino, dir, until == trail.Now) }),
-		s.v.EachTrashedIn(at.folder, name, func(t meta.Trashed) bool {
+	return cmp.Or(eachName(s.v, at.folder, name, func(ino dfs.Ino, dir bool) { add(ino, dir, until == trail.Now) }),
+		eachTrashedIn(s.v, at.folder, name, func(t meta.Trashed) bool {
 			add(t.Ino, t.Mode == dfs.TypeDir, t.Time.Time().UnixNano() <= until.Nanos)
 			return true
 		}))
@@ -272,7 +287,7 @@ func (s *search) readPresent(at visit, name, rest string) error {
 // readSnapshot adds what a folder has in a snapshot. Users take a renamed folder above the target for the same folder, so
 // such a one counts also after it has left.
 func (s *search) readSnapshot(at visit, snapshot uint64, name, rest string) error {
-	return s.v.At(snapshot).EachName(at.folder, name, func(ino dfs.Ino, dir bool) {
+	return eachName(s.v.At(snapshot), at.folder, name, func(ino dfs.Ino, dir bool) {
 		until := s.until[at]
 		if dir && rest == "" {
 			until = s.seenIn(snapshot, ino, until)

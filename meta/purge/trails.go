@@ -12,8 +12,14 @@ import (
 // trails is meta.TrailTable, by inode and by folder.
 type trails struct {
 	of      map[dfs.Ino]trail.Trail
-	in      map[dfs.Ino][]stay
+	in      map[spot][]stay  // under the empty name, all of a folder
 	sources map[dfs.Ino]stay // by heir
+}
+
+// A spot is a name in a folder.
+type spot struct {
+	folder dfs.Ino
+	name   string
 }
 
 // A stay is the time for which an inode had a name.
@@ -35,23 +41,33 @@ func eachTrail(v meta.View, stop func() error, fn func(e meta.Entry, t trail.Tra
 	})
 }
 
+func newTrails() *trails {
+	return &trails{of: map[dfs.Ino]trail.Trail{}, in: map[spot][]stay{}, sources: map[dfs.Ino]stay{}}
+}
+
 func readTrails(v meta.View, stop func() error) (*trails, error) {
-	all := &trails{of: map[dfs.Ino]trail.Trail{}, in: map[dfs.Ino][]stay{}, sources: map[dfs.Ino]stay{}}
+	all := newTrails()
 	return all, eachTrail(v, stop, func(e meta.Entry, t trail.Trail) error {
-		ino, came := dfs.Ino(e.Key), int64(0)
-		for _, p := range t.Places {
-			s := stay{ino, t.Dir, p.Name, came, p.At}
-			if came = p.At.Nanos; !t.Dir {
-				s.from, s.to = came, trail.Now
-			}
-			all.in[p.Folder] = append(all.in[p.Folder], s)
-		}
-		for _, p := range t.Heirs {
-			all.sources[p.Folder] = stay{ino, true, p.Name, p.At.Nanos, p.At}
-		}
-		all.of[ino] = t
+		all.add(dfs.Ino(e.Key), t)
 		return nil
 	})
+}
+
+func (all *trails) add(ino dfs.Ino, t trail.Trail) {
+	came := int64(0)
+	for _, p := range t.Places {
+		s := stay{ino, t.Dir, p.Name, came, p.At}
+		if came = p.At.Nanos; !t.Dir {
+			s.from, s.to = came, trail.Now
+		}
+		for _, at := range [...]spot{{p.Folder, p.Name}, {p.Folder, ""}} {
+			all.in[at] = append(all.in[at], s)
+		}
+	}
+	for _, p := range t.Heirs {
+		all.sources[p.Folder] = stay{ino, true, p.Name, p.At.Nanos, p.At}
+	}
+	all.of[ino] = t
 }
 
 // lastMove returns when a folder came to where it is; 0: it was always there.
@@ -89,7 +105,7 @@ func SpentTrails(v meta.View, stop func() error) ([]meta.Entry, error) {
 	needed := map[dfs.Ino]bool{} // the folders through which other trails lead
 	var need func(trail.Trail) error
 	need = func(t trail.Trail) (err error) {
-		for _, p := range slices.Concat(t.Places, t.Heirs) {
+		for _, p := range slices.Concat(t.Places, t.Heirs, t.Left) {
 			if !needed[p.Folder] && err == nil {
 				needed[p.Folder] = true
 				e, readErr := v.Entry(meta.TrailTable, uint64(p.Folder))
@@ -100,6 +116,7 @@ func SpentTrails(v meta.View, stop func() error) ([]meta.Entry, error) {
 		return err
 	}
 	var gone []meta.Entry
+	files := map[dfs.Ino]trail.Trail{} // of those
 	err := eachTrail(v, stop, func(e meta.Entry, t trail.Trail) error {
 		lives, err := exists(dfs.Ino(e.Key))
 		if err == nil && !lives && t.Origin != 0 && len(t.Places) > 0 {
@@ -109,7 +126,19 @@ func SpentTrails(v meta.View, stop func() error) ([]meta.Entry, error) {
 			return cmp.Or(err, need(t))
 		}
 		gone = append(gone, meta.Entry{Table: e.Table, Key: e.Key, Revision: e.Revision + 1})
+		if len(t.Left) > 0 || t.Origin != 0 {
+			files[dfs.Ino(e.Key)] = t
+		}
 		return err
 	})
+	var links map[dfs.Ino][]dfs.Ino
+	if err == nil {
+		links, err = newSearch(v, stop).links(files)
+	}
+	for ino, t := range files {
+		if links[ino] != nil || links[t.Origin] != nil {
+			needed[ino], err = true, cmp.Or(err, need(t))
+		}
+	}
 	return slices.DeleteFunc(gone, func(e meta.Entry) bool { return needed[dfs.Ino(e.Key)] }), err
 }

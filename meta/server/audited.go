@@ -120,7 +120,9 @@ func (a audited) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreS
 
 func (a audited) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
 	r, err := a.Server.Purge(ctx, req)
-	if !req.DryRun {
+	if !req.DryRun && err != nil && r.GetInodes() > 0 {
+		a.audit(ctx, nil, "purged %s in part", duty.TargetText(req.Target))
+	} else if !req.DryRun {
 		a.audit(ctx, err, "purged %s", duty.TargetText(req.Target))
 	}
 	return r, err

@@ -10,11 +10,12 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 
 	"dfs"
 )
 
-// PlacesMax is how many places a trail has, and how many heirs. A further one pushes the oldest out.
+// PlacesMax is how many places a trail has in each list. A further one pushes the oldest out.
 const PlacesMax = 32
 
 // Moment is a point in history. Snapshots compare by their numbers, and entries of the trash by their times.
@@ -43,6 +44,8 @@ type Trail struct {
 	// Heirs has the folders that continue this one, with Moved or Restored as their names. At has the time of the copy, and
 	// for a restore the snapshot that it is from.
 	Heirs []Place
+	// Left has names that renames have taken from a file, each after the prefix Left. Its older versions may be other inodes there.
+	Left []Place
 }
 
 // How a folder has got an heir. No file can have these names.
@@ -51,7 +54,13 @@ const (
 	Restored = "/r"
 )
 
-// Add adds the newest place or heir.
+// Left begins the names in Trail.Left.
+const Left = "//"
+
+// Backup ends the name that editors give the file which they replace.
+const Backup = "~"
+
+// Add adds the newest place, heir or name that was left.
 func (t *Trail) Add(p Place) {
 	list := t.listFor(p)
 	*list = append((*list)[max(len(*list)+1-PlacesMax, 0):], p)
@@ -60,13 +69,16 @@ func (t *Trail) Add(p Place) {
 func (t *Trail) listFor(p Place) *[]Place {
 	if p.Name == Moved || p.Name == Restored {
 		return &t.Heirs
+	} else if strings.HasPrefix(p.Name, Left) {
+		return &t.Left
 	}
 	return &t.Places
 }
 
-// Drop removes a name.
-func (t *Trail) Drop(folder dfs.Ino, name string) {
-	t.Places = slices.DeleteFunc(t.Places, func(p Place) bool { return p.Folder == folder && p.Name == name })
+// Drop removes names of a folder.
+func (t *Trail) Drop(folder dfs.Ino, names ...string) {
+	is := func(p Place) bool { return p.Folder == folder && slices.Contains(names, p.Name) }
+	t.Places, t.Left = slices.DeleteFunc(t.Places, is), slices.DeleteFunc(t.Left, is)
 }
 
 // The first byte of an encoded trail, and the sizes of its fixed parts.
@@ -83,7 +95,7 @@ func (t *Trail) Encode() []byte {
 	if t.Dir {
 		b[0] = ofFolder
 	}
-	for _, p := range slices.Concat(t.Places, t.Heirs) {
+	for _, p := range slices.Concat(t.Places, t.Heirs, t.Left) {
 		for _, n := range [...]uint64{uint64(p.Folder), p.At.Snapshot, uint64(p.At.Nanos)} {
 			b = binary.BigEndian.AppendUint64(b, n)
 		}
@@ -111,7 +123,7 @@ func Decode(b []byte) (t Trail, err error) {
 		}
 		p := Place{dfs.Ino(number(b)), string(name), Moment{number(b[8:]), int64(number(b[16:]))}}
 		list := t.listFor(p)
-		if list == &t.Places && len(t.Heirs) > 0 {
+		if list == &t.Places && len(t.Heirs) > 0 || list != &t.Left && len(t.Left) > 0 {
 			return t, errDamaged
 		}
 		*list, b = append(*list, p), rest

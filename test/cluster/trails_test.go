@@ -35,3 +35,42 @@ func TestTrailsLastAsLongAsTheirFiles(t *testing.T) {
 		c.sound()
 	})
 }
+
+// Without a trash, only trails know the files between the first and the last.
+func TestPurgeNamesWhatSavesReplacedUnderEarlierNames(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		mv := func(from, to string) {
+			u.ok("rename", u.fs.Rename(t.Context(), root, dfs.RootIno, from, dfs.RootIno, to, 0))
+			time.Sleep(time.Millisecond)
+		}
+		save := func(name string) {
+			u.writeFile("/temporary", []byte("secret"))
+			mv("temporary", name)
+		}
+		purge := func(path string) error {
+			return c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+				return errorOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte(path)}}))
+			})
+		}
+		save("old")
+		c.snapshot("s")
+		for _, step := range [][2]string{{"old", "middle"}, {"middle", "new"}} {
+			save(step[0])
+			save(step[0])
+			mv(step[0], step[1])
+		}
+		save("new")
+		for range 20 {
+			save("old")
+			mv("old", "spool")
+			u.unlink(dfs.RootIno, "spool")
+		}
+		time.Sleep(11 * time.Minute)
+		is(u, "the reuse of a name leaves many trails", c.entriesIn(meta.TrailTable) > 6, false)
+		u.mentions(fmt.Sprint(purge("/new")), `/old`)
+		c.ok(purge("/old"))
+		c.ok(purge("/new"))
+		c.sound()
+	})
+}

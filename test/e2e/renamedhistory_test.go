@@ -78,7 +78,8 @@ func TestCopyFromAConvertedSnapshotIsAsSafeAsItSays(t *testing.T) {
 	h.run(0, "mkdir d; head -c 2M /dev/urandom >d/f; dfs snapshot create s; dfs policy set d copies=1; dfs policy apply d --yes --wait",
 		`cp d/.dfs-snapshots/s/f copy; sync copy; cmp copy d/f; test $(dfs where copy -o json | grep -o '"server": *"[^"]*"' | sort -u | wc -l) -ge 2`,
 		"dfs clone d/.dfs-snapshots/s/f clone 2>said; grep redundancy said; dfs policy get clone | grep copies=1",
-		"rm d/f; dfs snapshot restore d/f --at s --dry-run 2>&1 | grep redundancy")
+		"rm d/f; dfs snapshot restore d/f --at s --dry-run 2>&1 | grep redundancy",
+		"dfs snapshot restore d/f --at s --yes; dfs policy get d/f | grep copies=1")
 }
 
 func TestPurgeReachesTheHistoryOfSubfolders(t *testing.T) {
@@ -111,4 +112,16 @@ func TestRestoreAndDiffNameWhatAScheduledSnapshotLacks(t *testing.T) {
 		`dfs snapshot diff cut --since "$(cat name)" 2>&1 | grep 'not compared.*db'`,
 		"p=cut; dfs snapshot schedule off --path cut/db; "+failsWith(restore, "cut/db stays"),
 		"p=cut; mkdir cut/new; dfs snapshot schedule off --path cut/new; "+restore+" --dry-run 2>&1 | grep 'cut/new has its own schedule'")
+}
+
+func TestPurgeNamesTheVersionsFromBeforeASaveAndARename(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir q tree; dfs quota set q 1G; echo secret | tee sed vim far into; echo fine >log; dfs snapshot create s; echo secret | tee young backed stays",
+		"sed -i s/t/ts/ sed far into young; for f in vim backed stays; do mv $f $f~; cp $f~ $f; rm $f~; done",
+		"for f in sed vim young; do mv $f new$f; rm new$f; "+failsWith("dfs purge new$f --yes", "earlier.*/'$f'")+"dfs purge $f --yes; done",
+		"mv far q/f; rm q/f; "+failsWith("dfs purge q/f --yes", "earlier.*/far")+"dfs purge far --yes; dfs auth log | grep 'purged.*in part'",
+		"mv into tree; "+failsWith("dfs purge -r tree --yes", "earlier.*/into")+"dfs purge into --yes",
+		"mv backed b; rm b stays; "+failsWith("dfs purge b --yes", "/backed~")+failsWith("dfs purge stays --yes", "/stays~")+"dfs purge backed~ --yes; dfs purge stays~ --yes",
+		"mv log log.1; echo secret >log; mv log log.2; rm log.2; dfs purge log.2 --yes; cat .dfs-snapshots/s/log",
+		"! grep -rs secret .dfs-snapshots/s .dfs-trash q/.dfs-trash | grep .")
 }
