@@ -50,34 +50,7 @@ rest, names that part, and fails.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			defer g.paths.close()
-			ctx := cmd.Context()
-			if err := g.aim(ctx, u, args[0], since); err != nil {
-				return err
-			}
-			if err := u.plan(ctx); err != nil {
-				return err
-			}
-			u.say(cmd)
-			if e := u.named; e != nil && !e.isDir() {
-				g.warnOfStale(cmd, u.folder, u.where(e), e)
-			}
-			if u.dryRun {
-				return u.leftOut()
-			}
-			// Scripts need no --yes, because the command overwrites nothing.
-			if _, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); noTerminal == nil && len(u.back) > 1 {
-				if err := command.Confirm(cmd, yes); err != nil {
-					return err
-				}
-			}
-			err := u.restore(ctx)
-			if err == nil || u.restored > 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", command.Count(u.restored, "name"))
-			}
-			if u.weaker > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s came back with less redundancy than the folder above has today: see 'dfs policy apply'\n", command.Count(u.weaker, "name"))
-			}
-			return errors.Join(err, u.leftOut())
+			return g.restoreTrashed(cmd, *u, args[0], since, yes)
 		},
 	}
 	cmd.Flags().StringVar(&since, "since", "", "bring back all removals below a folder since this time or snapshot")
@@ -86,6 +59,53 @@ rest, names that part, and fails.`,
 	cmd.Flags().BoolVar(&u.dryRun, "dry-run", false, "only list what would come back")
 	newReadersFlag(cmd, &u.newReaders)
 	return cmd
+}
+
+// restoreTrashed runs the command. flags is a restore that has not begun.
+func (g *verbs) restoreTrashed(cmd *cobra.Command, flags untrashing, path, since string, yes bool) error {
+	u := flags
+	if err := g.aim(cmd.Context(), &u, path, since); err != nil {
+		return err
+	}
+	aside, own, err := u.planKey(cmd.Context())
+	if err == nil && own {
+		if err = g.confirmPlan(cmd, &u, yes); err != nil {
+			return err
+		}
+		err = u.carryOut(cmd)
+	}
+	if aside != "" {
+		err = errors.Join(err, g.restoreTrashed(cmd, flags, aside, since, yes))
+	}
+	return err
+}
+
+// confirmPlan shows a plan, and fails if the user does not want it.
+func (g *verbs) confirmPlan(cmd *cobra.Command, u *untrashing, yes bool) error {
+	u.say(cmd)
+	if e := u.named; e != nil && !e.isDir() {
+		g.warnOfStale(cmd, u.folder, u.where(e), e)
+	}
+	// Scripts need no --yes, because the command overwrites nothing.
+	if _, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); noTerminal == nil && len(u.back) > 1 && !u.dryRun {
+		return command.Confirm(cmd, yes)
+	}
+	return nil
+}
+
+// carryOut restores, and prints the result.
+func (u *untrashing) carryOut(cmd *cobra.Command) error {
+	if u.dryRun {
+		return u.leftOut()
+	}
+	err := u.restore(cmd.Context())
+	if err == nil || u.restored > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", command.Count(u.restored, "name"))
+	}
+	if u.weaker > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s came back with less redundancy than the folder above has today: see 'dfs policy apply'\n", command.Count(u.weaker, "name"))
+	}
+	return errors.Join(err, u.leftOut())
 }
 
 // aim tells a restore what the user asks for.

@@ -102,6 +102,30 @@ func TestRestoreHidesNoObjectThatComesAfterItsPlan(t *testing.T) {
 	})
 }
 
+func TestPathOfAKeyMeansItsObjectAndItsPrefix(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		for i, c := range [][2]string{
+			{"object", "true false 0"}, {"object file", "true true 0"}, {"folder object", "true true 0"},
+			{"file pause object", "true false 0"}, {"object pause file", "false true 1"}, {"folder pause object", "false true 1"},
+		} {
+			w := newWorld(t, fs, i)
+			a := w.make(w.top, "a", dfs.TypeDir|0o755)
+			nodes := map[string]*node{"folder": a, "file": w.make(a, "b", 0o644), "object": w.make(w.top, aside, 0o644)}
+			for step := range strings.FieldsSeq(c[0]) {
+				if n := nodes[step]; n != nil {
+					w.remove(n.in, n.name)
+				} else {
+					time.Sleep(removalGap)
+				}
+			}
+			u := w.restoreOf(a.path(), 0)
+			path, own, err := u.planKey(t.Context())
+			got := fmt.Sprint(path != "", own, len(u.stay))
+			w.must(err == nil && got == c[1], "the object, the prefix, names that stay: %s, want %s: %v", got, c[1], err)
+		}
+	})
+}
+
 func TestOwnerGetsAReadOnlyTreeBack(t *testing.T) {
 	withTrash(t, func(t *testing.T, fs *client.FS) {
 		w := newWorld(t, fs, 0)
@@ -448,6 +472,9 @@ func (w *world) judge(u untrashing) error {
 		isBack := now != nil && (now == n || newer[path] || before[path] != nil)
 		if n.IsDir() && n.hidden(u.user.UID) == nil {
 			isBack = now != nil && now.IsDir()
+		}
+		if twin := filepath.Join(filepath.Dir(path), aside); n.replaced && n.name == "a" { // an older version of that object
+			isBack = isBack || after[twin] != nil || slices.Contains(named, twin) || u.aside != nil && path == u.target
 		}
 		isNamed := slices.ContainsFunc(named, func(s string) bool { return within(path, trashParts.ReplaceAllString(s, "")) })
 		w.must(isBack || isNamed, "%s of burst %d is neither back nor named", path, n.burst)

@@ -11,11 +11,9 @@ import (
 	"slices"
 	"syscall"
 
-	"dfs"
 	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/meta/leftout"
-	"dfs/object"
 	"dfs/proto/adminpb"
 )
 
@@ -132,21 +130,6 @@ func (u *untrashing) mayPut(e *removed, own, from, to access.Gate) bool {
 		return u.user.UID == 0 || access.InGroup(&u.user, own.GID) || own.Mode>>3&7 == own.Mode&7
 	}
 	return (e.home || writes(from)) && !access.Sticks(&from.Attr, &own.Attr, &u.user)
-}
-
-// sharesKey reports whether a file's S3 key has another file, or gets a younger one. From level 13 on the leader refuses
-// to hide an object too, also one that is put after the plan.
-func (u *untrashing) sharesKey(e *removed) bool {
-	part, isKey := object.PartOf(e.name, dfs.TypeFile, "")
-	if e.Mode&dfs.TypeMask != dfs.TypeFile || !isKey || object.Name(part) != part {
-		return false
-	}
-	if part == e.name {
-		part = object.Escaped(part)
-	}
-	path := filepath.Join(filepath.Dir(e.path), part)
-	now, other := u.today(path), u.gets[path]
-	return now.IsFile() || other != nil && other.Mode&dfs.TypeMask == dfs.TypeFile && other.BornNanos > e.BornNanos
 }
 
 func (u *untrashing) leave(why obstacle, path string) { u.left[why] = append(u.left[why], path) }

@@ -15,6 +15,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/object"
 	"dfs/proto/adminpb"
 )
 
@@ -36,6 +37,7 @@ type untrashing struct {
 	live       map[string]dfs.Attr // see today
 	gates      map[string]access.Gate
 	named      *removed               // the newest entry of a target that is missing
+	aside      *removed               // the newest entry under the other name of the target's S3 key
 	removal    []*removed             // the newest first; empty if the restore is wide
 	spans      []*adminpb.RemovalSpan // of earlier tries
 	begin, end int64                  // of the removal, with the entries that cannot come back; nanoseconds
@@ -134,6 +136,8 @@ func (u *untrashing) load(ctx context.Context, folder string, in *removed) error
 	first, err := u.tree.eachTrashed(ctx, source, func(t *adminpb.Trashed) error {
 		if e := newRemoved(t, folder, in); next == "" || e.name == next || e.name == "" {
 			list = append(list, e)
+		} else if object.IsEscaped(e.name) && e.twin() == u.target && (u.aside == nil || byAge(e, u.aside) < 0) {
+			u.aside = e
 		}
 		return nil
 	})
@@ -304,7 +308,7 @@ func (u *untrashing) isLoss(e *removed) bool {
 		return true
 	case e.isDir():
 		return !u.isFolder(e.path)
-	case u.settled[e.path]:
+	case u.settled[e.path], u.isOlderObject(e):
 		return false
 	}
 	now := u.today(e.path)

@@ -136,7 +136,7 @@ func (u *untrashing) audit(ctx context.Context) error {
 				return nil
 			}
 			// A name that was in use may have gone since, as a journal does all the time.
-			if u.next(e.path) == "" && due(e) && (e.isDir() || !u.skipped[e.path] && u.live[e.path].Mode == 0) {
+			if u.next(e.path) == "" && due(e) && (e.isDir() || !u.skipped[e.path] && u.live[e.path].Mode == 0 && !u.isOlderObject(e)) {
 				if a, err := u.tree.stat(e.path); err != nil || e.isDir() && !a.IsDir() {
 					u.leave(notPut, e.path)
 				}
