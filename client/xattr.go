@@ -113,24 +113,24 @@ func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 			return err
 		}
 	}
-	if name == dfs.XattrCapability || ofObject(name) { // a commit ends a capability too
-		if err := fs.flushIno(ctx, ino); err != nil {
-			return err
-		}
-	}
-	return fs.xattr(ctx, ino, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetXattr{
+	return fs.xattr(ctx, ino, name, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetXattr{
 		SetXattr: &metapb.SetXattr{Ino: uint64(ino), Name: []byte(name), Value: value, Flags: flags},
 	}})
 }
 
 // RemoveXattr removes one extended attribute.
 func (fs *FS) RemoveXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string) error {
-	return fs.xattr(ctx, ino, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_RemoveXattr{
+	return fs.xattr(ctx, ino, name, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_RemoveXattr{
 		RemoveXattr: &metapb.RemoveXattr{Ino: uint64(ino), Name: []byte(name)},
 	}})
 }
 
-func (fs *FS) xattr(ctx context.Context, ino dfs.Ino, m *metapb.Mutation) error {
+func (fs *FS) xattr(ctx context.Context, ino dfs.Ino, name string, m *metapb.Mutation) error {
+	if name == dfs.XattrCapability && m.GetSetXattr() != nil || ofObject(name) { // a commit ends a capability too
+		if err := fs.flushIno(ctx, ino); err != nil {
+			return err
+		}
+	}
 	reply, _, err := fs.changes.Apply(ctx, m, ino)
 	if err == nil && reply.Attr != nil {
 		fs.noteAttr(rpc.AttrFromProto(reply.Attr))

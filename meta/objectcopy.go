@@ -74,6 +74,9 @@ func (tx *tx) setMark(in *row.Inode, name, value string) error {
 		in.S3.Digest, in.S3.DigestRow = object.Digest{}, value != ""
 	case name == editedXattr && value == "" && in.IsFile():
 		digest, err := tx.v.storedXattr(in, object.DigestXattr)
+		if edited, failure := tx.v.storedXattr(in, editedXattr); failure != nil || edited == object.QuickStamp(&in.Attr) {
+			return orVerdict(failure, dfs.EPERM) // rsync has skipped the data. After a transfer, it sets the old mtime only later
+		}
 		in.S3.DigestRow = digest != ""
 		return err
 	case name == object.ReplacedXattr:
@@ -178,7 +181,7 @@ func (tx *tx) followDigests() error {
 func (tx *tx) endDigest(in, before *row.Inode, digest string) (err error) {
 	fits := int(in.XattrBytes)+len(object.DigestXattr+editedXattr)+2 <= dfs.XattrMax
 	if in.IsFile() && in.Size == before.Size && fits {
-		err = cmp.Or(tx.putXattr(in, object.DigestXattr, []byte(digest)), tx.putXattr(in, editedXattr, []byte("1")))
+		err = cmp.Or(tx.putXattr(in, object.DigestXattr, []byte(digest)), tx.putXattr(in, editedXattr, []byte(object.QuickStamp(&before.Attr))))
 	} else if in.S3.DigestRow {
 		err = tx.putXattr(in, object.DigestXattr, nil)
 	}

@@ -147,16 +147,16 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.ENODATA
 	case marked && o.Name == object.LongXattr: // the order indexes of its folders have that part
 		return Reply{}, dfs.EPERM
-	case old:
-		in.XattrBytes -= uint32(len(o.Name)) + 1
 	}
-	if err := cmp.Or(tx.t.Delete(row.XattrKey(o.Ino, o.Name)), tx.setMark(in, o.Name, "")); err != nil {
+	if err := tx.setMark(in, o.Name, ""); err != nil {
 		return Reply{}, err
+	} else if old {
+		in.XattrBytes -= uint32(len(o.Name)) + 1
 	}
 	in.Flags &^= XattrFlag(o.Name)
 	in.KeepFolder()
 	tx.change(in)
-	return tx.attr(in), nil
+	return tx.attr(in), tx.t.Delete(row.XattrKey(o.Ino, o.Name))
 }
 
 // xattr reads an inode for a change of an attribute, and reports whether it has the attribute.

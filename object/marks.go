@@ -32,6 +32,9 @@ func stampOf(a *dfs.Attr) string {
 	return fmt.Sprintf("%d %d.%09d ", a.Size, a.Mtime.Sec, a.Mtime.Nsec)
 }
 
+// QuickStamp is what rsync compares before it skips the data of a file.
+func QuickStamp(a *dfs.Attr) string { return fmt.Sprint(a.Size, a.Mtime.Sec) }
+
 // digestForm keeps what a user has set out of the syntax of HTTP and XML.
 var digestForm = regexp.MustCompile(`^([0-9a-f-]{1,64})(?: ([A-Z0-9]{1,16} [\w+/=-]{1,128}))?$`)
 

@@ -128,6 +128,7 @@ func TestAttributesOfAnObjectShowAnUnsyncedEdit(t *testing.T) {
 			c.ok(g.put(key, "text"))
 			ino := u.inBucket(key).Ino
 			c.ok(u.fs.SetXattr(t.Context(), kernelRoot, ino, tags, []byte("t=1"), 0))
+			time.Sleep(time.Second)
 			u.write(u.open(ino, oRDWR), []byte("n"), 0)
 			return ino
 		}
@@ -137,6 +138,7 @@ func TestAttributesOfAnObjectShowAnUnsyncedEdit(t *testing.T) {
 		names, err := u.fs.ListXattr(t.Context(), kernelRoot, edited("list"))
 		c.ok(err)
 		is(u, "the mark of the edit is listed", strings.Contains(strings.Join(names, " "), "edited"), true)
+		u.ok("remove that mark", u.fs.RemoveXattr(t.Context(), kernelRoot, edited("remove"), object.XattrPrefix+"edited"))
 	})
 }
 

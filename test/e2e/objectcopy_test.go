@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -18,7 +19,7 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 	}
 	command(t, c.mount(t).dir+"/box", "sh", "-ec", `mkdir cp; cp -a from/z.js cp/bare; printf T | dd of=cp/bare conv=notrunc; cp -a from/. cp
 		cp -a from/bare edited; printf T | dd of=edited conv=notrunc; touch -r from/bare edited
-		cp -a edited copied; cp -a from inplace; rsync -aXI --inplace from/ inplace; rsync -aXI --inplace cp/ from
+		cp -a edited copied; cp -a from inplace; sleep 1; rsync -aXI --inplace from/ inplace; rsync -aXI --inplace cp/ from
 		rsync -aX from/ rsync; mkdir tar; tar -C from --xattrs -c . | tar -C tar --xattrs -x
 		export RESTIC_PASSWORD=x RESTIC_REPOSITORY="$0"; restic --no-cache init; (cd from; restic --no-cache backup .); restic --no-cache restore latest --target restic`, t.TempDir())
 	head := func(key string) (text string) {
@@ -93,6 +94,65 @@ func TestTagsOfOlderDataDenyAndAllowNothing(t *testing.T) {
 			must(t, client.Put("box/k", []byte("tagged"), "X-Amz-Tagging", "p=y"))
 			if h.run(0, "cd box; cp -a k copy; "+line); reads("copy") != before || reads("k") {
 				t.Errorf("%s, %s: an earlier copy is readable: %v, the object: %v", operator, line, reads("copy"), reads("k"))
+			}
+		}
+	}
+}
+
+func TestNoCopyRevivesTheDigestOfAnEditedObject(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	etag := func(key string) string {
+		header, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil)
+		must(t, err)
+		return header.Get("ETag")
+	}
+	const inPlace = "printf T | dd of=$f conv=notrunc"
+	for _, edit := range []string{inPlace, inPlace + "; touch -r backup $f"} {
+		for _, f := range []string{"k", "copy"} {
+			must(t, client.Put("box/k", []byte("text")))
+			old := etag("k")
+			h.run(0, "cd box; rm -f cp rsync; for f in backup copy over synced inplace; do rm -f $f; cp -a k $f; done; f="+f+"; "+edit+`
+				cp -a $f cp; cp -a $f over; rsync -aX $f rsync; rsync -aXI $f synced; rsync -aXI --inplace $f inplace
+				rsync -aX backup $f || true; rsync -aX backup $f || true`) // it sends no data if size and mtime agree
+			for _, key := range []string{f, "cp", "over", "rsync", "synced", "inplace"} {
+				if same := h.try(0, "cmp box/backup box/"+key) == nil; same != (etag(key) == old) {
+					t.Errorf("f=%s; %s: %s has the old data: %v, and the old ETag: %v", f, edit, key, same, !same)
+				}
+			}
+		}
+	}
+}
+
+func TestTrashRestoreFindsAnObjectUnderBothItsNames(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	for i, c := range []struct{ steps, path string }{
+		{"a/b a -a", "/a"}, {"a/b a -a", "/.s3-f-a"}, {"a/b a -a -a/b", "/a"}, {"a/b a -a/b -a", "/a"},
+		{"a a a/b -a", ""}, {"a a a/b -a -a/b", ""}, {"a a a/b -a/b -a", "/a"}, {"a a a/b -a", " --all"},
+		{"a/b a off -a/b inherit a -a", ""}, {"a a a/b off -a/b inherit -a", "/a"}, {"a/b a off -a/b inherit mount", "/.s3-f-a"},
+	} {
+		folder, want := fmt.Sprint("box/", i), map[string]string{}
+		for n, step := range strings.Fields(c.steps) {
+			switch key, deletes := strings.CutPrefix(step, "-"); {
+			case step == "off" || step == "inherit":
+				h.run(0, "dfs trash set "+folder+" "+step)
+				delete(want, "a/b")
+			case step == "mount":
+				h.run(0, "cd "+folder+"; touch a; timeout 60 sh -c 'while test -e .s3-f-a; do sleep 0.1; done'; rm a")
+			case deletes:
+				_, err := client.Do(io.Discard, http.MethodDelete, folder+"/"+key, nil)
+				must(t, err)
+			default:
+				want[key] = fmt.Sprint(n)
+				must(t, client.Put(folder+"/"+key, []byte(want[key])))
+			}
+		}
+		h.run(0, "dfs trash restore "+folder+c.path+" --since 1h") // a slow machine may pause between the deletions
+		for key, text := range want {
+			var got strings.Builder
+			if _, err := client.Do(&got, http.MethodGet, folder+"/"+key, nil); got.String() != text {
+				t.Errorf("%v: %s has %q, want %q: %v", c, key, &got, text, err)
 			}
 		}
 	}
