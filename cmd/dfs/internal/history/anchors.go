@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -27,17 +28,23 @@ type anchors map[string]int
 
 // near returns a short path to the same file, which is valid until the next call.
 func (a anchors) near(path string) string {
+	fd, rest := a.anchor(path)
+	if fd == unix.AT_FDCWD {
+		return rest
+	}
+	return below(fd, rest)
+}
+
+func below(fd int, path string) string { return "/proc/self/fd/" + strconv.Itoa(fd) + "/" + path }
+
+// anchor returns an open folder above a path, which is valid until the next call, and the rest of the path.
+func (a anchors) anchor(path string) (fd int, rest string) {
 	if len(a) > anchorsMax {
 		a.close()
 	}
-	return a.also(path)
-}
-
-// also is near for the second path of a call: it keeps the first one valid.
-func (a anchors) also(path string) string {
 	depth, folder := strings.Count(path, "/"), path
 	if depth <= anchorEvery {
-		return path
+		return unix.AT_FDCWD, path
 	}
 	for range (depth-1)%anchorEvery + 1 {
 		folder = folder[:strings.LastIndexByte(folder, '/')]
@@ -45,13 +52,48 @@ func (a anchors) also(path string) string {
 	fd, open := a[folder]
 	if !open {
 		var err error
-		short := a.also(folder)
-		if fd, err = unix.Open(short, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0); err != nil {
-			return short + path[len(folder):] // the caller's own call fails too
+		above, rest := a.anchor(folder)
+		if fd, err = openFolder(above, rest); err != nil {
+			return above, rest + path[len(folder):] // the caller's own call meets the same obstacle
 		}
 		a[folder] = fd
 	}
-	return "/proc/self/fd/" + strconv.Itoa(fd) + path[len(folder):]
+	return fd, path[len(folder)+1:]
+}
+
+// openFolder follows no symlink. It does without openat2, which older containers forbid.
+func openFolder(at int, path string) (int, error) {
+	const flags = unix.O_PATH | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
+	if above := filepath.Dir(path); above != "." && above != "/" {
+		parent, err := openFolder(at, above)
+		if err != nil {
+			return -1, err
+		}
+		defer unix.Close(parent)
+		at, path = parent, filepath.Base(path)
+	}
+	for {
+		if fd, err := unix.Openat(at, path, flags, 0); !errors.Is(err, unix.EINTR) {
+			return fd, err
+		}
+	}
+}
+
+// pinned is near for a change. Another user may have replaced a folder on the way with a symlink, to misdirect root.
+func (a anchors) pinned(path string, change func(short string) error) error {
+	at, rest := a.anchor(path)
+	fd, err := openFolder(at, filepath.Dir(rest))
+	if err == nil {
+		defer unix.Close(fd)
+		err = change(below(fd, filepath.Base(path)))
+	}
+	if inner := (*fs.PathError)(nil); errors.As(err, &inner) { // the short path means nothing to people
+		err = inner.Err
+	}
+	if err != nil {
+		return &fs.PathError{Op: "change", Path: path, Err: err}
+	}
+	return nil
 }
 
 func (a anchors) close() {

@@ -245,7 +245,7 @@ func newTrashEmpty(g *verbs) *cobra.Command {
 			}
 			freed := 0
 			for _, e := range slices.Backward(v.Entries) { // older versions and what folders contain go first
-				if rerr := cmp.Or(cmd.Context().Err(), removeTrashed(g.paths.near(e.Path))); rerr == nil {
+				if rerr := cmp.Or(cmd.Context().Err(), g.paths.pinned(e.Path, removeTrashed)); rerr == nil {
 					freed++
 				} else if err = rerr; cmd.Context().Err() != nil {
 					break
@@ -272,7 +272,7 @@ func removeTrashed(path string) error {
 func inTrash(path string) error {
 	ino, err := command.Flushed(path)
 	if err == nil && !ino.InTrash() {
-		err = fmt.Errorf("%s: a real folder hides the trash: rename it first", path)
+		err = errors.New("a real folder hides the trash: rename it first")
 	}
 	return err
 }

@@ -1,9 +1,11 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -40,17 +42,21 @@ func (m mounted) trashIn(folder string) string          { return m.paths.trashIn
 func (m mounted) gate(path string) (access.Gate, error) { return gateAt(m.paths.near(path)) }
 
 func (m mounted) moveOut(entry, path string) error {
-	return moveOut(m.paths.near(entry), m.paths.also(path))
+	return m.paths.pinned(path, func(to string) error {
+		return m.paths.pinned(entry, func(from string) error { return moveOut(from, to) })
+	})
 }
 
 // chmod follows no symlink, which another user may have put in the folder's place.
 func (m mounted) chmod(path string, mode uint32) error {
-	f, err := os.OpenFile(m.paths.near(path), unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return os.NewSyscallError("chmod "+path, unix.Fchmod(int(f.Fd()), mode&^dfs.TypeMask))
+	return m.paths.pinned(path, func(short string) error {
+		f, err := os.OpenFile(short, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		return unix.Fchmod(int(f.Fd()), mode&^dfs.TypeMask)
+	})
 }
 
 func (m mounted) stat(path string) (dfs.Attr, error) {
@@ -106,33 +112,39 @@ func moveOut(entry, path string) error {
 		return err
 	}
 	if !info.IsDir() {
-		if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err != nil {
-			return fmt.Errorf("%s: %w", entry, err)
-		}
-		return nil
+		return unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 	}
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return err
 	}
+	// Whoever may write beside the new folder can put something else in its place.
+	f, err := os.OpenFile(path, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := f.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return cmp.Or(err, fs.ErrExist)
+	}
 	old := info.Sys().(*syscall.Stat_t)
-	if err = os.Lchown(path, int(old.Uid), int(old.Gid)); errors.Is(err, fs.ErrPermission) {
-		err = os.Lchown(path, -1, int(old.Gid))
+	if err = f.Chown(int(old.Uid), int(old.Gid)); errors.Is(err, fs.ErrPermission) {
+		err = f.Chown(-1, int(old.Gid))
 	}
 	if mode := info.Mode(); errors.Is(err, fs.ErrPermission) && mode>>3&7 == mode&7 { // the group makes no difference
 		err = nil
 	}
 	if err == nil {
-		err = copyXattrs(entry, path)
+		err = copyXattrs(entry, int(f.Fd()))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("%s cannot get its old permissions: %w", path, err), os.Remove(path))
+		return errors.Join(fmt.Errorf("it cannot get its old permissions: %w", err), unix.Rmdir(path))
 	}
-	return os.Chmod(path, info.Mode())
+	return f.Chmod(info.Mode())
 }
 
 // copyXattrs also takes away the ACLs that a new folder has inherited. The old mode without the old ACL would give the
 // rights of its mask to the folder's group.
-func copyXattrs(from, to string) error {
+func copyXattrs(from string, to int) error {
 	list := make([]byte, dfs.XattrMax)
 	n, err := unix.Llistxattr(from, list)
 	if err != nil {
@@ -141,9 +153,9 @@ func copyXattrs(from, to string) error {
 	for name := range strings.SplitSeq(string(list[:n])+dfs.XattrDefaultACL+"\x00"+dfs.XattrAccessACL, "\x00") {
 		value, err := xattrAt(from, name)
 		if err == nil && value == nil {
-			err = unix.Lremovexattr(to, name)
+			err = unix.Fremovexattr(to, name)
 		} else if err == nil {
-			err = unix.Lsetxattr(to, name, value, 0)
+			err = unix.Fsetxattr(to, name, value, 0)
 		}
 		if err != nil && !errors.Is(err, unix.ENODATA) {
 			return fmt.Errorf("%s: %w", name, err)
