@@ -24,7 +24,8 @@ import (
 
 // Bounds of restoring from a snapshot.
 const (
-	recoverPage   = 256 // names in one proposal
+	recoverPage   = 256      // names in one proposal
+	recoverBrief  = 16 << 20 // bytes of files whose extents it reads while changes wait
 	recoverReport = time.Second
 )
 
@@ -65,7 +66,7 @@ type namePair struct {
 	old, now dfs.Attr
 	same     bool       // meta.Unchanged; without old: the snapshot leaves it out
 	taken    bool       // a file of today has the name, so the copy gets another one first
-	layout   dfs.Layout // of the old file's bytes, which a conversion may have moved; 0: it has none
+	layout   dfs.Layout // query.WeakestLayout of the old file
 	hides    string     // see hiddenBy
 }
 
@@ -193,7 +194,13 @@ func orAbsent(err error) error {
 
 // find looks names up in a folder of today, and compares them with the old ones.
 func (r *recovery) find(folder dfs.Ino, page []namePair) error {
-	return r.k.group.Read(r.ctx, func(v meta.View) (err error) {
+	read, bytes := r.k.group.Read, uint64(0)
+	for i := range page {
+		if bytes += page[i].old.Alloc; bytes > recoverBrief {
+			read = r.k.group.ReadLong
+		}
+	}
+	return read(r.ctx, func(v meta.View) (err error) {
 		for i := range page {
 			p := &page[i]
 			if p.now, err = v.Lookup(unchecked, folder, p.name); err != nil && !errors.Is(err, dfs.ENOENT) {
@@ -247,10 +254,7 @@ func (r *recovery) compare(v meta.View, p *namePair) (err error) {
 			r.links[p.old.Ino] = p.old.Ino
 		}
 	}
-	first, _, err := then.Extents(p.old.Ino, 0, 1)
-	if len(first) > 0 {
-		p.layout = first[0].Chunk.Layout()
-	}
+	p.layout, err = query.WeakestLayout(then, p.old.Ino)
 	return err
 }
 

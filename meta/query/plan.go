@@ -192,11 +192,23 @@ func (p *planner) noteSurprises(d Difference, same bool, name string) error {
 	if same || d.Old == nil || d.Old.Alloc == 0 {
 		return nil
 	}
-	first, _, err := p.then.Extents(d.Old.Ino, 0, 1)
-	if len(first) > 0 && first[0].Chunk.Layout().Parity() < max(d.Old.Layout.Parity(), p.raised) {
+	layout, err := WeakestLayout(p.then, d.Old.Ino)
+	if layout != 0 && layout.Parity() < max(d.Old.Layout.Parity(), p.raised) {
 		p.weaker++
 	}
 	return err
+}
+
+// WeakestLayout returns the layout of a file's least redundant bytes; 0 if it has none. A conversion moves only those bytes
+// of a snapshot that the file still has.
+func WeakestLayout(v meta.View, ino dfs.Ino) (weakest dfs.Layout, err error) {
+	err = v.EachExtentOf(ino, func(e dfs.Extent) error {
+		if l := e.Chunk.Layout(); weakest == 0 || l.Parity() < weakest.Parity() {
+			weakest = l
+		}
+		return nil
+	})
+	return weakest, err
 }
 
 func (p *planner) note(format string, args ...any) {

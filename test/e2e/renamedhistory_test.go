@@ -79,7 +79,9 @@ func TestCopyFromAConvertedSnapshotIsAsSafeAsItSays(t *testing.T) {
 		`cp d/.dfs-snapshots/s/f copy; sync copy; cmp copy d/f; test $(dfs where copy -o json | grep -o '"server": *"[^"]*"' | sort -u | wc -l) -ge 2`,
 		"dfs clone d/.dfs-snapshots/s/f clone 2>said; grep redundancy said; dfs policy get clone | grep copies=1",
 		"rm d/f; dfs snapshot restore d/f --at s --dry-run 2>&1 | grep redundancy",
-		"dfs snapshot restore d/f --at s --yes; dfs policy get d/f | grep copies=1")
+		"dfs snapshot restore d/f --at s --yes; dfs policy get d/f | grep copies=1",
+		"mkdir e; head -c 3M /dev/urandom >e/f; dfs snapshot create e; dd if=copy of=e/f bs=1M conv=notrunc,fsync; dfs policy set e copies=1; dfs policy apply e --yes --wait",
+		"dfs snapshot restore e/f --at e --yes 2>said; dfs policy get e/f | grep copies=1; grep redundancy said")
 }
 
 func TestPurgeReachesTheHistoryOfSubfolders(t *testing.T) {
