@@ -117,7 +117,7 @@ func (tx *tx) trash(in, dir *row.Inode, name string) (trashed bool, err error) {
 	in.Trashed = dir.Ino
 	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
 	borders, err := tx.v.borders()
-	replaced := false
+	replaced := in.S3.Outdone && tx.memo.level >= TrustLevel
 	switch tx.c.Op.(type) {
 	case *Rename, *Publish:
 		replaced = !in.IsDir() && tx.memo.level >= TrustLevel

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/trail"
+	"dfs/object"
 )
 
 // A save often makes a new inode, so after "edit old; mv old new" the older versions are files that were never at "new".
@@ -26,10 +27,21 @@ func (s *search) filesAt(at spot, until trail.Moment) ([]dfs.Ino, error) {
 	return slices.Collect(maps.Keys(own.files)), err
 }
 
-// spotsOf returns where the files end that saves replace at a name which a file has left.
-func spotsOf(left trail.Place) [2]spot {
-	name := strings.TrimPrefix(left.Name, trail.Left)
-	return [...]spot{{left.Folder, name}, {left.Folder, name + trail.Backup}}
+// besides returns the other names under which the files end that saves or S3 replace at a name.
+func besides(name string) []string {
+	if part, isKey := object.PartOf(name, dfs.TypeFile, ""); isKey && part != name && object.Name(part) == part {
+		return []string{part, name + trail.Backup}
+	}
+	return []string{name + trail.Backup}
+}
+
+// spotsOf returns where the past is of a name that a file has left.
+func spotsOf(left trail.Place) []spot {
+	list := []spot{{left.Folder, strings.TrimPrefix(left.Name, trail.Left)}}
+	for _, name := range besides(list[0].name) {
+		list = append(list, spot{left.Folder, name})
+	}
+	return list
 }
 
 // earlier finds Copies.Earlier. A file that still has a name is nobody's older version.
@@ -59,8 +71,13 @@ func (s *search) earlier(place meta.Target) (paths []string, err error) {
 		return found
 	}
 	for at, until := range s.until {
-		if at.rest != "" && !strings.Contains(at.rest, "/") && look(spot{at.folder, at.rest + trail.Backup}, until) {
-			paths = append(paths, place.Path()+trail.Backup)
+		if at.rest == "" || strings.Contains(at.rest, "/") {
+			continue
+		}
+		for _, name := range besides(at.rest) {
+			if look(spot{at.folder, name}, until) {
+				paths = append(paths, path.Join(path.Dir(place.Path()), name))
+			}
 		}
 	}
 	for ino := range s.files {

@@ -131,6 +131,7 @@ func TestTrashRestoreFindsAnObjectUnderBothItsNames(t *testing.T) {
 		{"a/b a -a", "/a"}, {"a/b a -a", "/.s3-f-a"}, {"a/b a -a -a/b", "/a"}, {"a/b a -a/b -a", "/a"},
 		{"a a a/b -a", ""}, {"a a a/b -a -a/b", ""}, {"a a a/b -a/b -a", "/a"}, {"a a a/b -a", " --all"},
 		{"a/b a off -a/b inherit a -a", ""}, {"a a a/b off -a/b inherit -a", "/a"}, {"a/b a off -a/b inherit mount", "/.s3-f-a"},
+		{"a/b a off -a/b inherit mount a -a", ""},
 	} {
 		folder, want := fmt.Sprint("box/", i), map[string]string{}
 		for n, step := range strings.Fields(c.steps) {
@@ -156,4 +157,13 @@ func TestTrashRestoreFindsAnObjectUnderBothItsNames(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestPurgeOfAnEscapedNameNamesThePlainOne(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	for _, key := range []string{"a", "a", "a/b"} {
+		must(t, client.Put("box/"+key, []byte("secret")))
+	}
+	h.run(0, "rm box/.s3-f-a; "+failsWith("dfs purge box/.s3-f-a --yes", "earlier.*box/a")+"dfs purge box/a --yes; test ! -e box/.dfs-trash/a")
 }
