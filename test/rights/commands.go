@@ -20,6 +20,9 @@ func (w *world) tool(u User, want verdict, then func(), args ...string) *move {
 	text := strings.ReplaceAll(fmt.Sprintf("user %d: dfs %s", u.ID, strings.Join(args, " ")), w.mount, "")
 	return &move{text, want == yes, func() error {
 		out, code := w.Tool(u, args...)
+		if code == 1 && strings.Contains(out, "no version is left at this path, but") { // a purge names reused paths, and has done its own
+			code = 0
+		}
 		if code == 0 && want == no || code != 0 && (want == yes || !refusal.MatchString(out)) {
 			return fmt.Errorf("exit code %d: %s", code, out)
 		}
