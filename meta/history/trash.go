@@ -101,12 +101,20 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 		return nil, err
 	}
 	list, err := v.Trash(folder, cookie, duty.AnswerEntries)
-	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}}
+	dir, _ := v.GetAttr(folder) // only for a note
+	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}, Layout: uint32(dir.Layout)}
 	for _, e := range list {
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
+			var rules meta.FolderRules
+			if attr.IsDir() {
+				if rules, err = v.RulesOf(e.Ino); err != nil {
+					return nil, err
+				}
+			}
 			out.Entries = append(out.Entries, &adminpb.Trashed{
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(), Replaced: e.Replaced,
+				Layout: uint32(attr.Layout), HasRules: rules != meta.FolderRules{} || attr.Flags&dfs.FlagOwnPolicy != 0,
 			})
 		} else if err == nil && isMissed(v, &e) {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})

@@ -6803,6 +6803,7 @@ type TrashReply struct {
 	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`     // missing names that the user may not see: only when and by whom they were removed
 	Removing      [][]byte               `protobuf:"bytes,5,rep,name=removing,proto3" json:"removing,omitempty"` // folders that a job is removing. Their trash comes here when it ends
 	Spans         []*RemovalSpan         `protobuf:"bytes,6,rep,name=spans,proto3" json:"spans,omitempty"`       // of removals in or below the folder, which restores have begun to undo
+	Layout        uint32                 `protobuf:"varint,7,opt,name=layout,proto3" json:"layout,omitempty"`    // of the folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6877,6 +6878,13 @@ func (x *TrashReply) GetSpans() []*RemovalSpan {
 		return x.Spans
 	}
 	return nil
+}
+
+func (x *TrashReply) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
 }
 
 // RemovalSpan is a time in which one user has removed names without a pause.
@@ -6969,6 +6977,8 @@ type Trashed struct {
 	RemovedNanos  uint32                 `protobuf:"varint,9,opt,name=removed_nanos,json=removedNanos,proto3" json:"removed_nanos,omitempty"` // of the second
 	BornNanos     int64                  `protobuf:"varint,10,opt,name=born_nanos,json=bornNanos,proto3" json:"born_nanos,omitempty"`         // since 1970
 	Replaced      bool                   `protobuf:"varint,11,opt,name=replaced,proto3" json:"replaced,omitempty"`                            // another file got its name in the same step; from level 13 on
+	Layout        uint32                 `protobuf:"varint,12,opt,name=layout,proto3" json:"layout,omitempty"`
+	HasRules      bool                   `protobuf:"varint,13,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"` // a folder with its own policy, quota, schedule, history limit or trash rule
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7076,6 +7086,20 @@ func (x *Trashed) GetBornNanos() int64 {
 func (x *Trashed) GetReplaced() bool {
 	if x != nil {
 		return x.Replaced
+	}
+	return false
+}
+
+func (x *Trashed) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *Trashed) GetHasRules() bool {
+	if x != nil {
+		return x.HasRules
 	}
 	return false
 }
@@ -8612,7 +8636,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
 	"\rSetTrashReply\"&\n" +
 	"\fTrashRequest\x12\x16\n" +
-	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xfe\x01\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\x96\x02\n" +
 	"\n" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
@@ -8620,7 +8644,8 @@ const file_admin_proto_rawDesc = "" +
 	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\x12-\n" +
 	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\x12\x1a\n" +
 	"\bremoving\x18\x05 \x03(\fR\bremoving\x12/\n" +
-	"\x05spans\x18\x06 \x03(\v2\x19.dfs.admin.v1.RemovalSpanR\x05spans\"\x92\x01\n" +
+	"\x05spans\x18\x06 \x03(\v2\x19.dfs.admin.v1.RemovalSpanR\x05spans\x12\x16\n" +
+	"\x06layout\x18\a \x01(\rR\x06layout\"\x92\x01\n" +
 	"\vRemovalSpan\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x1f\n" +
 	"\vfirst_nanos\x18\x02 \x01(\x03R\n" +
@@ -8628,7 +8653,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"last_nanos\x18\x03 \x01(\x03R\tlastNanos\x12\x16\n" +
 	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x19\n" +
-	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\x87\x02\n" +
+	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xbc\x02\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8642,7 +8667,9 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"born_nanos\x18\n" +
 	" \x01(\x03R\tbornNanos\x12\x1a\n" +
-	"\breplaced\x18\v \x01(\bR\breplaced\"\x85\x01\n" +
+	"\breplaced\x18\v \x01(\bR\breplaced\x12\x16\n" +
+	"\x06layout\x18\f \x01(\rR\x06layout\x12\x1b\n" +
+	"\thas_rules\x18\r \x01(\bR\bhasRules\"\x85\x01\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +

@@ -30,6 +30,7 @@ const (
 	overQuota obstacle = "not restored, because a quota is full: %v"
 	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
 	outdated  obstacle = "not restored: the last versions of %v, which have other names or have skipped the trash. Restore each by its path for an earlier version"
+	noRules   obstacle = "made anew, and so without their own policy, quota, schedule or trash rule: %v. Set those again"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
 )
 
@@ -60,7 +61,9 @@ func (u *untrashing) sift() (failure error) {
 		}
 		why, err := u.obstacleTo(e)
 		if why = cmp.Or(obstacleOf(err), why); why == "" {
-			failure = err
+			if failure = err; e.HasRules && !e.home {
+				u.leave(noRules, e.path)
+			}
 			return false
 		}
 		u.leave(why, e.path)

@@ -111,8 +111,9 @@ func moveOut(entry, path string) error {
 	if err != nil {
 		return err
 	}
-	if !info.IsDir() {
-		return unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
+	// As for mv, the refusal makes the new folder the heir of the old one. So its permissions protect the old versions too.
+	if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err == nil || !info.IsDir() {
+		return err
 	}
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return err

@@ -34,7 +34,8 @@ type untrashing struct {
 
 	began      time.Time
 	queue      newestFirst
-	live       map[string]dfs.Attr // see today
+	live       map[string]dfs.Attr   // see today
+	layouts    map[string]dfs.Layout // of the folders of today
 	gates      map[string]access.Gate
 	named      *removed               // the newest entry of a target that is missing
 	aside      *removed               // the newest entry under the other name of the target's S3 key
@@ -142,7 +143,9 @@ func (u *untrashing) load(ctx context.Context, folder string, in *removed) error
 		return nil
 	})
 	u.gaps.noteRemovals(source, first, next)
-	u.spans = append(u.spans, first.GetSpans()...)
+	if u.spans = append(u.spans, first.GetSpans()...); in == nil {
+		u.layouts[folder] = dfs.Layout(first.GetLayout())
+	}
 	if next == "" && !u.all {
 		list = u.markTemporary(list)
 	}
@@ -179,6 +182,7 @@ func (u *untrashing) eachLive(ctx context.Context, gaps *trashGaps, fn func(fold
 func (u *untrashing) plan(ctx context.Context) error {
 	u.began, u.live, u.gates, u.gets = time.Now(), map[string]dfs.Attr{}, map[string]access.Gate{}, map[string]*removed{}
 	u.born, u.settled, u.skipped, u.left = map[string]time.Time{}, map[string]bool{}, map[string]bool{}, map[obstacle][]string{}
+	u.layouts = map[string]dfs.Layout{}
 	err := u.eachLive(ctx, &u.gaps, func(folder string) error { return u.load(ctx, folder, nil) })
 	if err == nil && u.folder != u.target {
 		err = u.findNamed(ctx)

@@ -63,7 +63,9 @@ func (u *untrashing) fill(ctx context.Context, folder string, byFolder map[strin
 		}
 		if !e.home {
 			if err = u.tree.moveOut(u.where(e), e.path); err == nil {
-				u.restored++
+				if u.restored++; u.isWeaker(e) {
+					u.weaker++
+				}
 			} else if why := obstacleOf(err); why != "" {
 				u.leave(why, u.where(e))
 				err = nil
@@ -75,6 +77,19 @@ func (u *untrashing) fill(ctx context.Context, folder string, byFolder map[strin
 		}
 	}
 	return err
+}
+
+// isWeaker reports whether a file that has come into another folder than its own has less redundancy than that.
+func (u *untrashing) isWeaker(e *removed) bool {
+	folder := filepath.Dir(e.path)
+	for u.gets[folder] != nil && !u.gets[folder].home { // it is made anew, and inherits
+		folder = filepath.Dir(folder)
+	}
+	above := u.layouts[folder]
+	if back := u.gets[folder]; back != nil {
+		above = dfs.Layout(back.Layout)
+	}
+	return e.Mode&dfs.TypeMask == dfs.TypeFile && dfs.Layout(e.Layout).Parity() < above.Parity()
 }
 
 // untrash has the leader give entries of a folder's trash their names again.
