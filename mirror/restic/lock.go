@@ -1,0 +1,172 @@
+package restic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"dfs/internal/wait"
+)
+
+const (
+	lockRenewal = 4 * time.Minute
+	lockTrusted = 20 * time.Minute // the rest up to lockStale is for a slow write, and for clocks that differ
+	lockStale   = 30 * time.Minute // from this age on, `restic unlock` removes a lock
+
+	cleanupTimeout = 10 * time.Second // for what is done although the caller has given up
+)
+
+type lockFile struct {
+	Time      time.Time `json:"time"`
+	Exclusive bool      `json:"exclusive"`
+	Host      string    `json:"hostname"`
+	User      string    `json:"username"`
+	PID       int       `json:"pid"`
+	PIDSpace  *string   `json:"dfs,omitempty"` // only locks of dfs have it
+}
+
+// pidSpace is the same for processes that see the same process ids, or empty. Containers can share a host name without that.
+func pidSpace() string {
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	namespace, _ := os.Readlink("/proc/self/ns/pid")
+	if len(boot) == 0 || namespace == "" {
+		return ""
+	}
+	return strings.TrimSpace(string(boot)) + " " + namespace
+}
+
+// abandoned reports whether a killed dfs-mirror has left the lock. A mistake only fails the round of its owner.
+func (f *lockFile) abandoned() bool {
+	if f.PIDSpace == nil {
+		return false
+	}
+	here := *f.PIDSpace != "" && *f.PIDSpace == pidSpace()
+	return time.Since(f.Time) > lockStale || here && f.PID > 0 && errors.Is(syscall.Kill(f.PID, 0), syscall.ESRCH)
+}
+
+// lock is a shared lock. It keeps `restic prune` from removing blobs that no snapshot has yet.
+type lock struct {
+	repo    *Repo
+	stop    context.CancelFunc
+	renewer sync.WaitGroup
+
+	mu      sync.Mutex // held during calls to the store, so that check never looks for a file that renew has just replaced
+	id      ID
+	written time.Time
+}
+
+// lock writes before it looks for others, as restic does. So of two that begin at once, at least one sees the other.
+func (r *Repo) lock(ctx context.Context) (*lock, error) {
+	if err := r.checkPresent(ctx); err != nil {
+		return nil, err
+	}
+	l := &lock{repo: r, written: time.Now()}
+	var err error
+	if l.id, err = r.saveLock(ctx, l.written); err == nil {
+		err = r.checkOtherLocks(ctx, l.id)
+	}
+	if err != nil {
+		r.removeLock(ctx, l.id)
+		return nil, err
+	}
+	ctx, l.stop = context.WithCancel(ctx)
+	l.renewer.Go(func() {
+		for wait.For(ctx, lockRenewal) {
+			l.renew(ctx)
+		}
+	})
+	return l, nil
+}
+
+func (r *Repo) saveLock(ctx context.Context, now time.Time) (ID, error) {
+	host, _ := os.Hostname()
+	return r.save(ctx, locksDir, lockFile{Time: now, Host: host, User: program, PID: os.Getpid(), PIDSpace: new(pidSpace())})
+}
+
+func (r *Repo) removeLock(ctx context.Context, id ID) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	if r.store.Remove(ctx, id.in(locksDir)) == nil {
+		r.oldLocks.Delete(id)
+	} else {
+		r.oldLocks.Store(id, true)
+	}
+}
+
+// checkOtherLocks honours an exclusive lock of any age: a prune on a suspended machine may go on.
+func (r *Repo) checkOtherLocks(ctx context.Context, own ID) error {
+	const listingsMax = 10
+	seen := map[ID]bool{own: true}
+	for range listingsMax {
+		ids, err := r.list(ctx, locksDir)
+		if err != nil {
+			return err
+		}
+		vanished := false // its owner may have renewed it under another name
+		for _, id := range ids {
+			if seen[id] {
+				continue
+			}
+			seen[id] = true
+			_, old := r.oldLocks.Load(id)
+			var f lockFile
+			switch err := r.load(ctx, locksDir, id, &f); {
+			case errors.Is(err, fs.ErrNotExist):
+				vanished = true
+			case err != nil:
+				return err
+			case f.Exclusive:
+				return fmt.Errorf("%s: %w by process %d on %q, last seen at %s; if that has ended, run 'restic unlock'",
+					r.store, ErrLocked, f.PID, f.Host, f.Time.Format(time.RFC3339))
+			case old || f.abandoned():
+				r.removeLock(ctx, id)
+			}
+		}
+		if !vanished {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s: %w: its locks keep changing", r.store, ErrLocked)
+}
+
+// renew takes the new file only if the old one was still good when the new one was there. After a failure, the next call tries again.
+func (l *lock) renew(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	id, err := l.repo.saveLock(ctx, now)
+	if err == nil && l.checkLocked(ctx) == nil {
+		id, l.id, l.written = l.id, id, now
+	}
+	l.repo.removeLock(ctx, id)
+}
+
+// check fails unless the lock was held all the time.
+func (l *lock) check(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.checkLocked(ctx)
+}
+
+func (l *lock) checkLocked(ctx context.Context) error {
+	_, err := l.repo.get(ctx, locksDir, l.id)
+	// Only the wall clock counts the time in which the machine was suspended.
+	if errors.Is(err, fs.ErrNotExist) || max(time.Since(l.written), time.Since(l.written.Round(0))) > lockTrusted {
+		return fmt.Errorf("%s: %w", l.repo.store, ErrLockLost)
+	}
+	return err
+}
+
+func (l *lock) release(ctx context.Context) {
+	l.stop()
+	l.renewer.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.repo.removeLock(ctx, l.id)
+}

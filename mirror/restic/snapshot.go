@@ -1,0 +1,82 @@
+package restic
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// Snapshot is one backup.
+type Snapshot struct {
+	ID   ID
+	Time time.Time
+	Path string // the first one, if restic has saved several
+	Host string
+	Tags []string
+}
+
+type snapshotFile struct {
+	Time    time.Time `json:"time"`
+	Parent  ID        `json:"parent,omitzero"`
+	Tree    ID        `json:"tree"`
+	Paths   []string  `json:"paths"`
+	Host    string    `json:"hostname,omitempty"`
+	Tags    []string  `json:"tags,omitempty"`
+	Program string    `json:"program_version,omitempty"`
+}
+
+func (f *snapshotFile) snapshot(id ID) Snapshot {
+	return Snapshot{ID: id, Time: f.Time, Path: cmp.Or(f.Paths...), Host: f.Host, Tags: slices.Clone(f.Tags)}
+}
+
+// Snapshots returns all snapshots, the oldest first, and loads only those that are new to it.
+// With ErrDamaged it still returns the sound ones.
+func (r *Repo) Snapshots(ctx context.Context) ([]Snapshot, error) {
+	if err := r.checkPresent(ctx); err != nil {
+		return nil, err
+	}
+	ids, err := r.list(ctx, snapshotsDir)
+	if err != nil {
+		return nil, err
+	}
+	all, damage, listed := make([]Snapshot, len(ids)), make([]error, len(ids)), map[any]bool{}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(loadsMax)
+	for i, id := range ids {
+		listed[id] = true
+		if known, ok := r.snapshots.Load(id); ok {
+			all[i] = known.(Snapshot)
+			continue
+		}
+		group.Go(func() error {
+			var f snapshotFile
+			switch err := r.load(ctx, snapshotsDir, id, &f); {
+			case err == nil:
+				all[i] = f.snapshot(id)
+				r.snapshots.Store(id, all[i])
+			case errors.Is(err, ErrDamaged):
+				damage[i] = err
+			case !errors.Is(err, fs.ErrNotExist): // else it was forgotten just now
+				return err
+			}
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	for id := range r.snapshots.Range {
+		if !listed[id] {
+			r.snapshots.Delete(id)
+		}
+	}
+	all = slices.DeleteFunc(all, func(s Snapshot) bool { return s.ID == ID{} })
+	slices.SortFunc(all, func(a, b Snapshot) int { return cmp.Or(a.Time.Compare(b.Time), bytes.Compare(a.ID[:], b.ID[:])) })
+	return all, cmp.Or(damage...)
+}
