@@ -617,6 +617,9 @@ func (c *Cluster) dialNow() *client.FS {
 	return fs
 }
 
+// Dial is dialNow for the tests of other packages.
+func (c *Cluster) Dial() *client.FS { return c.dialNow() }
+
 // Client dials a client, which is closed with the test.
 func (c *Cluster) Client() *client.FS {
 	c.t.Helper()

@@ -1,0 +1,207 @@
+package folder
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"slices"
+
+	"dfs"
+	"dfs/mirror/tree"
+)
+
+func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error) {
+	d := &dir{place: at, record: r}
+	if at.in == nil {
+		err = w.findTop(ctx, d)
+	} else {
+		err = w.placeDir(ctx, d)
+	}
+	if err != nil {
+		return err
+	}
+	if at.in == nil || d.attr.Area == d.attr.Ino {
+		d.area = &area{top: d}
+	} else {
+		d.area = at.in.area
+	}
+	if w.dir, d.empty = d, d.attr.Size == 0; w.skipping() {
+		return nil
+	}
+	if err := w.open(ctx, d); err != nil {
+		return err
+	}
+	return w.setPolicy(ctx, d)
+}
+
+func (w *writer) findTop(ctx context.Context, d *dir) (err error) {
+	switch d.attr, err = w.fs.GetAttr(ctx, w.top); {
+	case err != nil:
+		return err
+	case w.top.IsHidden():
+		return dfs.EROFS
+	case !d.attr.IsDir():
+		return dfs.ENOTDIR
+	case w.based && (!w.Base.InSnapshot() || w.Base.Real() != w.top):
+		return tree.ErrBase
+	case w.based:
+		d.base = w.Base
+		base, err := w.fs.GetAttr(ctx, w.Base)
+		// With the number, the work of a round that was given up is a usual folder for the next one.
+		w.workName = fmt.Sprintf(".dfs-work-%d-%d", w.top, base.Change)
+		return orBase(err)
+	}
+	return nil
+}
+
+// placeDir gives the name its folder: the one that is there, one of the base, or a new one.
+func (w *writer) placeDir(ctx context.Context, d *dir) (err error) {
+	if d.attr, err = w.lookup(ctx, d.place); err != nil {
+		return err
+	}
+	if d.record.InBase {
+		return w.moveDir(ctx, d)
+	}
+	if d.attr.IsDir() {
+		if old, err := w.asInBase(ctx, d.place, d.attr.Ino); !old || err != nil {
+			return err
+		}
+	}
+	if w.skipping() {
+		return tree.ErrBase
+	}
+	if err := w.free(ctx, d.place, &d.attr); err != nil {
+		return err
+	}
+	d.attr, err = w.fs.Mkdir(ctx, root, d.in.attr.Ino, d.name, 0o700)
+	if err == nil && d.attr.Flags&dfs.FlagDefaultACL != 0 { // with it, each new file would cost calls to the leader
+		err = w.fs.RemoveXattr(ctx, root, d.attr.Ino, dfs.XattrDefaultACL)
+	}
+	return err
+}
+
+// open prepares a folder for changes.
+func (w *writer) open(ctx context.Context, d *dir) error {
+	if err := w.unprotect(ctx, &d.attr); err != nil || !w.based || d.area.top != d {
+		return err
+	}
+	return w.findWork(ctx, d.area)
+}
+
+func (w *writer) setPolicy(ctx context.Context, d *dir) (err error) {
+	want, own := d.record.Policy, d.attr.Flags&dfs.FlagOwnPolicy != 0
+	calls := 1
+	switch {
+	case !w.Policies, own && want == d.attr.Layout:
+		return nil
+	case want == 0 && (!own || d.in == nil || d.attr.Layout == d.in.attr.Layout):
+		return nil
+	case want == 0:
+		want = d.in.attr.Layout
+	case want != d.attr.Layout:
+		calls = 2 // a change to the policy of the parent only makes the folder follow it
+	}
+	for ; calls > 0 && err == nil; calls-- {
+		err = w.fs.SetPolicy(ctx, root, d.attr.Ino, want)
+	}
+	if errors.Is(err, dfs.EINVAL) {
+		return w.lose(d.place, fmt.Errorf("%w %v", ErrPolicy, want))
+	}
+	d.attr.Layout = want
+	return err
+}
+
+func (w *writer) leave(ctx context.Context, d *dir) error {
+	if w.Delete && !d.empty {
+		slices.Sort(d.names)
+		if _, err := w.sweep(ctx, d); err != nil {
+			return err
+		}
+	}
+	if d.area.top == d && d.area.work != nil {
+		if err := w.removeWork(ctx, d.area); err != nil {
+			return err
+		}
+	}
+	return w.finishSoon(ctx, d.place, d.attr.Ino, d.record, false)
+}
+
+// sweep removes the names of a folder that have no record.
+func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
+	err = Each(ctx, w.fs, d.attr.Ino, func(e *dfs.Entry) error {
+		at := place{d, e.Name}
+		if _, mentioned := slices.BinarySearch(d.names, maphash.String(w.seed, e.Name)); mentioned {
+			return nil
+		}
+		if w.Keep != nil && !IsStaged(e.Name) && w.Keep(at.path()) {
+			kept = true
+			return nil
+		}
+		a, err := w.lookup(ctx, at) // the listing has the links from before the last removal
+		if err == nil {
+			err = w.remove(ctx, at, &a)
+		}
+		if errors.Is(err, errKept) {
+			kept, err = true, nil
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+	return kept, err
+}
+
+var errKept = errors.New("a folder with files has this name in the target")
+
+// remove removes a name with all below it.
+func (w *writer) remove(ctx context.Context, at place, a *dfs.Attr) error {
+	switch {
+	case a.Ino == 0:
+		return nil
+	case !a.IsDir():
+		w.countRemoved(a)
+		return w.unprotected(ctx, at.in.area, a, a.Nlink > 1, func() error { return w.fs.Unlink(ctx, root, at.in.attr.Ino, at.name) })
+	}
+	flags := a.Flags & protections
+	if err := w.unprotect(ctx, a); err != nil {
+		return err
+	}
+	switch kept, err := w.sweep(ctx, &dir{place: at, attr: *a, area: at.in.area}); {
+	case err != nil:
+		return err
+	case kept:
+		return cmp.Or(w.protect(ctx, at, a.Ino, flags), errKept)
+	}
+	return w.fs.Rmdir(ctx, root, at.in.attr.Ino, at.name)
+}
+
+func (w *writer) countRemoved(a *dfs.Attr) {
+	if a.Nlink == 1 {
+		w.stats.Removed.Files++
+		w.stats.Removed.Bytes += int64(a.Alloc)
+	}
+}
+
+// free takes a name from what has it.
+func (w *writer) free(ctx context.Context, at place, a *dfs.Attr) error {
+	if w.based && a.Ino != 0 {
+		return w.park(ctx, at, a)
+	}
+	return w.remove(ctx, at, a)
+}
+
+func (w *writer) applyRemove(ctx context.Context, at place) error {
+	if w.skipping() {
+		return nil
+	}
+	a, err := w.lookup(ctx, at)
+	if err != nil {
+		return err
+	}
+	if w.based && a.IsDir() { // before a kill, a later record may have given the name to another folder
+		if old, err := w.asInBase(ctx, at, a.Ino); !old || err != nil {
+			return err
+		}
+	}
+	return w.free(ctx, at, &a)
+}

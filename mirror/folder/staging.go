@@ -1,0 +1,141 @@
+package folder
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"strings"
+
+	"dfs"
+	"dfs/mirror/tree"
+)
+
+// Staging is for a folder that programs may use meanwhile. Each file is written under a temporary name, and gets its own when it is
+// durable and checked. With Options.Compare, a large file goes on after a kill. Options.Delete removes other leftovers.
+// All functions must be set.
+type Staging struct {
+	// Known reports whether a file has the content of a record, so that Options.Compare need not read it.
+	Known func(*tree.Record, *dfs.Attr) bool
+	// Kept hears of each file that had the right content.
+	Kept func(*tree.Record, *dfs.Attr)
+	// Check gets the files that have become durable. If it fails, none of them gets its name.
+	Check func(context.Context, []File) error
+}
+
+// File is the copy of a record.
+type File struct {
+	*tree.Record
+	Ino dfs.Ino
+}
+
+// ErrSkip is for the errors of a content. With Staging the name then stays as it is, and Options.Lost hears the error.
+var ErrSkip = errors.New("not copied")
+
+const (
+	stagedPrefix    = ".dfs-part-"
+	stagedHashBytes = 10
+	stagedMax       = 4096 // names that wait for one sync
+)
+
+// IsStaged reports whether a name is a temporary one.
+func IsStaged(name string) bool {
+	return len(name) == len(stagedPrefix)+2*stagedHashBytes && strings.HasPrefix(name, stagedPrefix)
+}
+
+// staged returns the temporary name. It is in the same folder, which gives a file its policy and its subvolume.
+func (p place) staged() place {
+	sum := sha256.Sum256([]byte(p.name))
+	return place{p.in, stagedPrefix + hex.EncodeToString(sum[:stagedHashBytes])}
+}
+
+// whenNamed runs a step when all earlier files have their names.
+func (w *writer) whenNamed(step func() error) error {
+	if len(w.afterSync) == 0 {
+		return step()
+	}
+	w.afterSync = append(w.afterSync, step)
+	return nil
+}
+
+func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
+	part := at.staged()
+	a, err := w.lookup(ctx, part)
+	if a.Mode == dfs.TypeFile|0o600 && r.Type() == dfs.TypeFile && a.Nlink == 1 && a.UID == creator(r).UID && a.Size > BlockBytes {
+		_, err = w.rewrite(ctx, &a, r)
+	} else if err = cmp.Or(err, w.remove(ctx, part, &a)); err == nil {
+		a, err = w.create(ctx, part, r)
+	}
+	if errors.Is(err, ErrSkip) {
+		return cmp.Or(w.fs.Unlink(ctx, root, at.in.attr.Ino, part.name), err)
+	} else if err != nil {
+		return err
+	}
+	if err := w.clearFolder(ctx, at); err != nil {
+		return cmp.Or(w.fs.Unlink(ctx, root, at.in.attr.Ino, part.name), err)
+	}
+	ino, movable := a.Ino, *r
+	movable.Protections = 0
+	w.noteLink(r, &a)
+	w.staged = append(w.staged, File{r, ino})
+	w.afterSync = append(w.afterSync, func() error { return at.wrap(w.giveName(ctx, at, ino, r.Protections)) })
+	return w.finishSoon(ctx, at, ino, &movable, true)
+}
+
+// clearFolder removes a folder that has the name of a file, because a rename cannot replace it.
+func (w *writer) clearFolder(ctx context.Context, at place) error {
+	old, err := w.lookup(ctx, at)
+	if old.IsDir() {
+		err = w.remove(ctx, at, &old)
+	}
+	return err
+}
+
+func (w *writer) stageLink(ctx context.Context, at place, ino dfs.Ino) error {
+	if err := w.clearFolder(ctx, at); err != nil {
+		return err
+	}
+	left, err := w.lookup(ctx, at.staged())
+	if err != nil {
+		return err
+	}
+	if err := w.link(ctx, at.staged(), ino, &left); err != nil {
+		return err
+	}
+	a, err := w.fs.GetAttr(ctx, ino)
+	if err != nil {
+		return err
+	}
+	return w.unprotected(ctx, at.in.area, &a, true, func() error { return w.giveName(ctx, at, ino, 0) })
+}
+
+func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint32) error {
+	old, err := w.lookup(ctx, at)
+	if err != nil {
+		return err
+	}
+	w.countRemoved(&old)
+	if err := w.unprotected(ctx, at.in.area, &old, old.Nlink > 1, func() error {
+		return w.fs.Rename(ctx, root, at.in.attr.Ino, at.staged().name, at.in.attr.Ino, at.name, 0)
+	}); err != nil {
+		return err
+	}
+	return w.protect(ctx, at, ino, flags)
+}
+
+// publish follows a sync.
+func (w *writer) publish(ctx context.Context) error {
+	if len(w.afterSync) == 0 {
+		return nil
+	}
+	err := w.Staging.Check(ctx, w.staged)
+	for i := 0; err == nil && i < len(w.afterSync); i++ {
+		err = w.afterSync[i]()
+	}
+	w.staged, w.afterSync = nil, nil
+	if err = cmp.Or(err, w.calls.Wait()); err != nil {
+		return err
+	}
+	return w.fs.Sync(ctx)
+}
