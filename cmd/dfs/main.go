@@ -11,6 +11,7 @@ import (
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/cmd/dfs/internal/history"
+	"dfs/cmd/dfs/internal/inbound"
 	"dfs/internal/cli"
 )
 
@@ -75,6 +76,7 @@ func newCommand() *cobra.Command {
 		newDrill(g),
 		newJobs(g),
 		newPolicy(g),
+		inbound.Import(&g.Env),
 		newClone(g),
 		newRemove(g),
 		interruptible(newDu(g)),

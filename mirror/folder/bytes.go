@@ -16,6 +16,12 @@ import (
 // BlockBytes is the most that Write reads of a content at once. No read crosses a multiple of it.
 const BlockBytes = dfs.RecordBytes
 
+// SparseContent is for a source that cannot always tell where its holes are.
+type SparseContent interface {
+	// Sparse reports whether pages of zeros are to become holes.
+	Sparse() bool
+}
+
 // patch gives a file the bytes and holes of a record.
 type patch struct {
 	w *writer
@@ -158,19 +164,9 @@ func (p *patch) copy(ctx context.Context, off int64, n int) error {
 	if err := p.r.Content.ReadAt(ctx, w.theirs, off); err != nil {
 		return err
 	}
-	if !p.compare || off >= p.old {
-		return p.write(ctx, w.theirs, off)
-	}
-	if off >= p.hole { // zeros are not the same as a hole
-		var err error
-		if p.hole, err = p.f.SeekHole(ctx, off); err != nil {
-			return err
-		}
-	}
-	w.ours = slices.Grow(w.ours[:0], n)[:min(int64(n), p.hole-off)]
-	has, err := p.f.Read(ctx, w.ours, off)
+	has, err := p.readOurs(ctx, off, n)
 	from := 0 // of the pages that differ
-	for i := 0; i < n && err == nil; i += dfs.PageBytes {
+	for i := 0; i < has && err == nil; i += dfs.PageBytes {
 		if end := min(i+dfs.PageBytes, n); end <= has && bytes.Equal(w.ours[i:end], w.theirs[i:end]) {
 			from, err = end, p.write(ctx, w.theirs[from:i], off+int64(from))
 		}
@@ -179,6 +175,28 @@ func (p *patch) copy(ctx context.Context, off int64, n int) error {
 		return err
 	}
 	return p.write(ctx, w.theirs[from:], off+int64(from))
+}
+
+// readOurs returns how many bytes of the file it has read for a comparison.
+func (p *patch) readOurs(ctx context.Context, off int64, n int) (has int, err error) {
+	w := p.w
+	w.ours = slices.Grow(w.ours[:0], n)[:n]
+	if content, is := p.r.Content.(SparseContent); is && content.Sparse() {
+		if off < p.old {
+			has, err = p.f.Read(ctx, w.ours, off)
+		}
+		clear(w.ours[has:])
+		return n, err
+	}
+	if !p.compare || off >= p.old {
+		return 0, nil
+	}
+	if off >= p.hole { // zeros are not the same as a hole
+		if p.hole, err = p.f.SeekHole(ctx, off); err != nil {
+			return 0, err
+		}
+	}
+	return p.f.Read(ctx, w.ours[:min(int64(n), p.hole-off)], off)
 }
 
 func (p *patch) write(ctx context.Context, b []byte, off int64) error {

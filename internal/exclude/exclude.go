@@ -1,0 +1,54 @@
+// Package exclude says which names a copy leaves out. A pattern with "/" first is one path below the copied folder. Any other one
+// is a shell pattern for a name at any depth, such as *.tmp.
+package exclude
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Bounds of the patterns of one copy.
+const (
+	patternsMax = 64
+	bytesMax    = 4096
+)
+
+// Parse returns patterns as people write them in their one form.
+func Parse(texts []string) (patterns [][]byte, err error) {
+	for _, text := range texts {
+		if text = strings.TrimRight(text, "/"); strings.Contains(text, "/") {
+			text = path.Clean("/" + text)
+		}
+		patterns = append(patterns, []byte(text))
+	}
+	return patterns, Check(patterns)
+}
+
+// Check refuses patterns that are malformed, or too many.
+func Check(patterns [][]byte) error {
+	if len(patterns) > patternsMax || len(slices.Concat(patterns...)) > bytesMax {
+		return fmt.Errorf("a copy can exclude %d patterns with %d bytes in all", patternsMax, bytesMax)
+	}
+	for _, p := range patterns {
+		isPath := len(p) > 0 && p[0] == '/'
+		if _, err := path.Match(string(p), ""); len(p) == 0 || !isPath && err != nil || isPath && (len(p) == 1 || strings.Contains(string(p), "*")) {
+			return fmt.Errorf("cannot exclude %q: want a pattern of names such as '*.tmp', or one path such as /cache/thumbnails", p)
+		}
+	}
+	return nil
+}
+
+// Matches reports whether the last name of a path is left out. The path begins with "/".
+func Matches(patterns [][]byte, name string) bool {
+	return slices.ContainsFunc(patterns, func(p []byte) bool {
+		is, _ := path.Match(string(p), path.Base(name))
+		return is || string(p) == name
+	})
+}
+
+// Below reports whether a path below a folder is among the patterns.
+func Below(patterns [][]byte, folder string) bool {
+	return slices.ContainsFunc(patterns, func(p []byte) bool { return strings.HasPrefix(string(p), folder+"/") })
+}

@@ -1,0 +1,77 @@
+// Package transfer is what `dfs import` and `dfs backup restore` exchange with dfs-mirror, which does their work.
+//
+// dfs writes one Job as JSON to the program's input, so that no secret stands in a command line. The end of that input interrupts
+// the job. The program answers with Events. Paths are bytes, because JSON has only UTF-8.
+package transfer
+
+import "time"
+
+// The subcommands of dfs-mirror.
+const (
+	Import  = "import"
+	Restore = "restore"
+)
+
+// Job is one copy into a folder of dfs. A dfs-mirror that does not know a field refuses the job.
+type Job struct {
+	Masters []string
+	Keys    []byte // an auth.Ring
+	Timeout time.Duration
+
+	Source []byte // an absolute path, or s3://BUCKET/PREFIX
+	Access Access
+	Folder uint64 // the target is Path below this inode; 0 is the root
+	Path   []byte
+
+	Delete, DryRun bool
+	Confirmed      bool // the target may have names already
+	Checksum       bool // do not trust the manifest
+	Rate           int64
+	Exclude        [][]byte
+	Manifest       []byte // a local folder
+
+	// Of a restore.
+	Password []byte
+	At       time.Time // zero: the newest backup
+	ID       string    // the beginning of a backup's id
+	Of       []byte    // the folder that was backed up
+	Only     []byte    // a folder in the backup
+}
+
+// Access says how to reach a bucket.
+type Access struct {
+	Endpoint, Region     string
+	AccessKey, SecretKey string
+	CACert               []byte
+}
+
+// Event has one of its fields.
+type Event struct {
+	Asks     bool      `json:",omitempty"` // the job does nothing, because it needs Confirmed
+	Note     string    `json:",omitempty"`
+	Lost     *Item     `json:",omitempty"` // what the copy lacks, and why
+	Planned  *Item     `json:",omitempty"` // what a dry run would do
+	Progress *Progress `json:",omitempty"` // the last one is the result
+}
+
+// Item is a path below the target, and a text about it.
+type Item struct {
+	Path []byte
+	Text string
+}
+
+// Count is a number of files, which are all names but those of folders, and of bytes.
+type Count struct {
+	Files int64 `json:"files"`
+	Bytes int64 `json:"bytes"`
+}
+
+// Progress is the state of a job.
+type Progress struct {
+	Done, Total Count // with holes and unchanged files
+	Counted     bool  // Total is complete
+	Read        int64 // bytes from the source
+	Copied      Count // written and read back
+	Unchanged   int64 // files that had the right content
+	Removed     int64 // names, by Job.Delete
+}

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"dfs/auth"
+	"dfs/client"
+	"dfs/internal/cli"
+	"dfs/internal/garbage"
+	"dfs/internal/transfer"
+	"dfs/mirror/ingest"
+)
+
+// endWithin bounds the end of an interrupted job. A read from a dead NFS server never returns.
+const endWithin = 10 * time.Second
+
+// runJob does what dfs writes to its input, and returns the exit code. dfs shows the error.
+func runJob(args []string) int {
+	signal.Ignore(syscall.SIGPIPE) // after a kill of dfs, the session is still to be closed
+	garbage.Limit(math.MaxInt64)
+	err := cli.Usagef("this subcommand is for dfs: run 'dfs import' or 'dfs backup restore'")
+	if info, _ := os.Stdin.Stat(); len(args) == 1 && info != nil && info.Mode()&os.ModeNamedPipe != 0 {
+		err = serve(args[0])
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+	return cli.Code(err)
+}
+
+func serve(verb string) error {
+	var job transfer.Job
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	in.DisallowUnknownFields()
+	if err := in.Decode(&job); err != nil {
+		return fmt.Errorf("dfs-mirror %s cannot read the job: install the same version as that of dfs: %w", cli.Version(), err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	go func() { // ends with the process
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		stop()
+		time.Sleep(endWithin)
+		os.Exit(cli.ExitError)
+	}()
+	keys, err := auth.DecodeRing(job.Keys)
+	if err != nil {
+		return err
+	}
+	host, _ := os.Hostname() // for people
+	fs, err := client.Dial(ctx, client.Config{
+		Masters: job.Masters, Keys: keys, Host: host, Version: cli.Version(), OpTimeout: max(job.Timeout, time.Minute), Atime: client.NoAtime,
+		DirtyBytes: 32 << 20, CacheBytes: 16 << 20, MetadataBytes: 24 << 20,
+	})
+	if err != nil {
+		return err
+	}
+	tell := func(e transfer.Event) { _ = out.Encode(e) } // if dfs is gone, the input ends too
+	if verb == transfer.Import {
+		err = ingest.Import(ctx, fs, job, tell)
+	} else {
+		_, err = ingest.Restore(ctx, fs, job, tell)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("interrupted: the same command goes on from here")
+	}
+	return cmp.Or(err, fs.Close())
+}

@@ -1,0 +1,209 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"dfs/internal/text"
+	"dfs/mirror/folder"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+	"dfs/object"
+)
+
+// bucket is the objects below a prefix. They get the names and attributes that a gateway would give them.
+type bucket struct {
+	*job
+	client       *minio.Client
+	name, prefix string
+}
+
+func openBucket(ctx context.Context, j *job) (_ origin, err error) {
+	b := &bucket{job: j}
+	if b.name, b.prefix, err = j.location().Bucket(); err != nil {
+		return nil, err
+	}
+	if b.client, err = store.NewClient(j.location()); err != nil {
+		return nil, err
+	}
+	empty := true
+	if err = b.list(ctx, minio.ListObjectsOptions{MaxKeys: 1}, func(*minio.ObjectInfo) bool { empty = false; return false }); err != nil {
+		return nil, err
+	}
+	if empty && b.prefix != "" && !j.Delete {
+		return nil, fmt.Errorf("no key in the bucket %s begins with %q", b.name, b.prefix)
+	}
+	j.note("ACLs, additional checksums and the settings of the bucket are not imported")
+	return b, nil
+}
+
+func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions, yield func(*minio.ObjectInfo) bool) error {
+	options.Prefix, options.Recursive = b.prefix, true
+	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
+		if o.Err != nil {
+			return fmt.Errorf("cannot list %s: %w", b.Source, b.location().Explain(o.Err))
+		}
+		if !yield(&o) {
+			break
+		}
+	}
+	return ctx.Err() // the listing ends silently with it
+}
+
+func (b *bucket) excludesKey(key string) bool {
+	for at := "/" + strings.TrimPrefix(key, b.prefix); len(b.Exclude) > 0 && at != "/"; at = path.Dir(at) {
+		if b.excludes(at[1:]) {
+			return true
+		}
+	}
+	return false
+}
+
+func (b *bucket) count(ctx context.Context, add func(int64)) error {
+	return b.list(ctx, minio.ListObjectsOptions{}, func(o *minio.ObjectInfo) bool {
+		if !object.IsFolder(o.Key) && !b.excludesKey(o.Key) {
+			add(o.Size)
+		}
+		return true
+	})
+}
+
+func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
+	err := b.readAhead(ctx, 4*folder.BlockBytes, b.walk, take)
+	if err == nil {
+		b.nameOldVersions(ctx)
+	}
+	return err
+}
+
+func (b *bucket) nameOldVersions(ctx context.Context) {
+	old := 0
+	versioning, err := b.client.GetBucketVersioning(ctx, b.name)
+	if versioning.Status != "" {
+		err = b.list(ctx, minio.ListObjectsOptions{WithVersions: true}, func(o *minio.ObjectInfo) bool {
+			if !o.IsLatest && !o.IsDeleteMarker && !b.excludesKey(o.Key) {
+				old++
+			}
+			return true
+		})
+	}
+	if old > 0 {
+		b.lose(".", fmt.Errorf("%s of objects", text.Count(old, "old version")))
+	} else if err != nil {
+		b.note("old versions are not imported, and the bucket does not say whether it has any: %v", b.location().Explain(err))
+	}
+}
+
+// keyWalk turns sorted keys into a tree.
+type keyWalk struct {
+	*bucket
+	emit func(*entry)
+	open []level
+}
+
+// level is a folder that has been entered.
+type level struct {
+	*entry
+	prefix string
+	// The file "a" needs another name if the folder "a/" follows, but "a.txt" comes in between. Each key here begins the next one.
+	waiting []*minio.ObjectInfo
+}
+
+func (b *bucket) walk(ctx context.Context, emit func(*entry)) (err error) {
+	w, last := keyWalk{bucket: b, emit: emit}, ""
+	if err := w.enter(ctx, nil, b.prefix, "", nil); err != nil {
+		return err
+	}
+	failed := b.list(ctx, minio.ListObjectsOptions{}, func(o *minio.ObjectInfo) bool {
+		switch {
+		case o.Key <= last || !strings.HasPrefix(o.Key, b.prefix):
+			err = fmt.Errorf("%s does not list its keys in order: %q follows %q", b.Source, o.Key, last)
+		case b.excludesKey(o.Key):
+		case !object.IsText(o.Key) || len(o.Key) > object.KeyMax:
+			b.lose(o.Key[len(b.prefix):], errors.New("dfs cannot store this key"))
+		default:
+			err = w.add(ctx, o)
+		}
+		last = o.Key
+		return err == nil && ctx.Err() == nil
+	})
+	for err = errors.Join(err, failed); err == nil && len(w.open) > 0; {
+		w.leave()
+	}
+	return err
+}
+
+func (w *keyWalk) here() *level { return &w.open[len(w.open)-1] }
+
+func (w *keyWalk) add(ctx context.Context, o *minio.ObjectInfo) error {
+	for !strings.HasPrefix(o.Key, w.here().prefix) {
+		w.leave()
+	}
+	for here := w.here(); o.Key != here.prefix; here = w.here() {
+		part, _ := object.Cut(o.Key[len(here.prefix):])
+		if w.flush(o.Key); !object.IsFolder(part) {
+			here.waiting = append(here.waiting, o)
+			return nil
+		}
+		if err := w.enter(ctx, here.entry, here.prefix+part, part, o); err != nil {
+			return err
+		}
+	}
+	if o.Size > 0 {
+		w.lose(w.here().path, errors.New("the bytes of an object whose key ends with a slash"))
+	}
+	return nil
+}
+
+// flush emits the waiting files whose names are clear when a key is listed. An empty key is the end of the folder.
+func (w *keyWalk) flush(next string) {
+	for here := w.here(); len(here.waiting) > 0; here.waiting = here.waiting[:len(here.waiting)-1] {
+		o := here.waiting[len(here.waiting)-1]
+		part, name := o.Key[len(here.prefix):], object.Name
+		if strings.HasPrefix(next, o.Key+"/") {
+			name = object.Escaped
+		} else if next != "" && next < o.Key+"/" {
+			return
+		}
+		e := w.newEntry(here.entry, tree.Put, name(part))
+		e.file = &remoteFile{w.bucket, e, part, o}
+		w.emit(e)
+	}
+}
+
+// enter opens the folder of a prefix. first is the first object with that.
+func (w *keyWalk) enter(ctx context.Context, in *entry, prefix, part string, first *minio.ObjectInfo) error {
+	name := ""
+	if in != nil {
+		name = object.Name(part)
+	}
+	f := remoteFile{w.bucket, w.newEntry(in, tree.Enter, name), part, nil}
+	if f.e.err != nil {
+		return fmt.Errorf("%q: %w: use --exclude", prefix, f.e.err)
+	}
+	if first != nil && first.Key == prefix && first.Size == 0 {
+		f.info = first
+	}
+	if err := w.findOld(ctx, f.e); err != nil {
+		return err
+	}
+	if err := f.describe(ctx); isFatal(err) {
+		return err
+	} else if err != nil && !errors.Is(err, errGone) {
+		f.e.lacks = append(f.e.lacks, fmt.Errorf("its metadata: %w", err))
+	}
+	w.open = append(w.open, level{entry: f.e, prefix: prefix})
+	w.emit(f.e)
+	return nil
+}
+
+func (w *keyWalk) leave() {
+	w.flush("")
+	w.emit(w.newEntry(w.here().entry, tree.Leave, ""))
+	w.open = w.open[:len(w.open)-1]
+}

@@ -1,0 +1,101 @@
+package ingest
+
+import (
+	"crypto/md5"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dfs/internal/transfer"
+	"dfs/object"
+)
+
+// server is a bucket whose keys name their faults. The tests with real programs use a gateway.
+type server struct {
+	objects map[string]string
+	cuts    atomic.Int32 // so many answers with a second piece break off
+}
+
+func (r *rig) serve(objects map[string]string) *server {
+	s := &server{objects: objects}
+	h := httptest.NewServer(s)
+	r.Cleanup(h.Close)
+	r.spec.Source, r.spec.Access = []byte("s3://box/in"), transfer.Access{Endpoint: h.URL, Region: "here"}
+	return s
+}
+
+func (s *server) etag(key string) string { return fmt.Sprintf(`"%x"`, md5.Sum([]byte(s.objects[key]))) }
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, query := strings.TrimPrefix(r.URL.Path, "/box/in/"), r.URL.Query()
+	data, etag := s.objects[key], s.etag(key)
+	switch {
+	case query.Has("versioning"):
+		fmt.Fprint(w, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+		return
+	case query.Has("versions"):
+		fmt.Fprintf(w, "<ListVersionsResult><Version><Key>in/old</Key><IsLatest>%v</IsLatest></Version></ListVersionsResult>", s.objects["old"] == "")
+		return
+	case query.Has("continuation-token"), key == "denied":
+		w.WriteHeader(http.StatusForbidden)
+		return
+	case query.Has("list-type"):
+		fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%v</IsTruncated><NextContinuationToken>x</NextContinuationToken>", s.objects["more"] != "")
+		for _, key := range slices.Sorted(maps.Keys(s.objects)) {
+			fmt.Fprintf(w, "<Contents><Key>in/%s</Key><Size>%d</Size><ETag>%s</ETag><LastModified>1970-01-01T00:00:07Z</LastModified></Contents>", key, len(s.objects[key]), s.etag(key))
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+		return
+	case key == "replaced":
+		etag = `"0"`
+	case key == "rotten":
+		data = strings.ToUpper(data)
+	case key == "rangeless":
+		r.Header.Del("Range")
+	case key == "locked":
+		w.Header().Set("X-Amz-Object-Lock-Mode", "COMPLIANCE")
+	case strings.HasPrefix(r.Header.Get("Range"), "bytes=4194304") && s.cuts.Add(-1) >= 0:
+		w = headerOnly{w}
+	}
+	w.Header().Set("ETag", etag)
+	http.ServeContent(w, r, "", time.Unix(7, 0), strings.NewReader(data))
+}
+
+type headerOnly struct{ http.ResponseWriter }
+
+func (headerOnly) Write(p []byte) (int, error) { return len(p), nil }
+
+func namesObjects(r *rig) {
+	long, objects := strings.Repeat("l", 300), map[string]string{"": "", "empty/": ""}
+	paths := map[string]string{"a": ".s3-f-a", "a.d": ".s3-f-a.d", "a.d/x": "", "a.e": "", "a/b": "", "a/b0": "", "a//c": "", "../../up": "", ".snapshots/x": "", long + "/" + long: ""}
+	for key := range paths {
+		if objects[key] = key; paths[key] == "" {
+			paths[key] = object.Path(key)
+		}
+	}
+	r.serve(objects)
+	must(r.fs.MkdirAll(r.Context(), root, r.at(""), 0o750))
+	r.run()
+	for key, at := range paths {
+		r.is([]any{r.read(at), r.stat(at).Mtime.Sec, r.stat(at).Mode & 0o7777}, []any{key, 7, 0o640})
+	}
+	r.is(r.names("empty"), "[]")
+	r.spec.DryRun, r.spec.Delete = true, true
+	r.run()
+	r.is(r.planned, "[]")
+}
+
+func survivesABadServer(r *rig) {
+	r.serve(map[string]string{"denied": "x", "locked": "x", "old": "x", "rangeless": random(100_000), "replaced": "x", "rotten": "x", "slash/": "x"})
+	r.run(".", "denied", "locked", "rangeless", "replaced", "rotten", "slash")
+	r.is(r.names(""), "[locked old slash]")
+	r.serve(map[string]string{"more": "x"})
+	r.spec.Delete = true
+	r.is(r.try() != nil, true)
+	r.is(r.names(""), "[locked old slash]")
+}

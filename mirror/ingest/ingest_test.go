@@ -1,0 +1,321 @@
+package ingest
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/cli"
+	"dfs/internal/transfer"
+	"dfs/mirror/folder"
+	"dfs/mirror/restic"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+	"dfs/test/cluster"
+)
+
+// rig is a local folder, a target, and what the last job has told.
+type rig struct {
+	*testing.T
+	fs   *client.FS
+	dir  string
+	spec transfer.Job
+
+	transfer.Progress
+	lost, planned []string
+}
+
+// The cases share a cluster in real time, which the clock of the local disk needs.
+func TestJobs(t *testing.T) {
+	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3})
+	for name, test := range map[string]func(*rig){
+		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
+		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
+		"namesObjects": namesObjects, "survivesABadServer": survivesABadServer,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			test(&rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to/" + name), Manifest: []byte(t.TempDir()), Confirmed: true}})
+		})
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func (r *rig) is(got, want any) {
+	if r.Helper(); fmt.Sprint(got) != fmt.Sprint(want) {
+		r.Fatalf("got %.500s, want %.500s; lost: %q", fmt.Sprint(got), fmt.Sprint(want), r.lost)
+	}
+}
+
+func (r *rig) sh(line string) {
+	r.Helper()
+	r.is(exec.Command("sh", "-ec", `cd "$0"; `+line, r.dir).Run(), nil)
+	for at := dfs.TimeOf(time.Now()); !settled(at); {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func (r *rig) listen() func(transfer.Event) {
+	r.lost, r.planned = nil, nil
+	return func(e transfer.Event) {
+		switch {
+		case e.Lost != nil:
+			r.lost = slices.Sorted(slices.Values(append(r.lost, string(e.Lost.Path))))
+			r.Logf("%s", e.Lost)
+		case e.Planned != nil:
+			r.planned = slices.Sorted(slices.Values(append(r.planned, e.Planned.Text+":"+string(e.Planned.Path))))
+		case e.Progress != nil:
+			r.Progress = *e.Progress
+		}
+	}
+}
+
+func (r *rig) try() error { return Import(r.Context(), r.fs, r.spec, r.listen()) }
+
+func (r *rig) run(lost ...string) {
+	r.Helper()
+	r.is(r.try(), nil)
+	r.is(r.lost, lost)
+}
+
+// hooked changes each entry before the sink sees it.
+type hooked struct {
+	origin
+	hook func(*entry)
+}
+
+func (h hooked) feed(ctx context.Context, take func(*entry) error) error {
+	return h.origin.feed(ctx, func(e *entry) error { h.hook(e); return take(e) })
+}
+
+func (r *rig) tryWith(hook func(*entry)) error {
+	j := must(newJob(r.Context(), r.fs, r.spec, r.listen()))
+	return j.run(r.Context(), hooked{must(openLocal(r.Context(), j)), hook})
+}
+
+func (r *rig) at(name string) string     { return string(r.spec.Path) + "/" + name }
+func (r *rig) stat(name string) dfs.Attr { return must(r.fs.Lstat(r.Context(), r.at(name))) }
+func (r *rig) read(name string) string {
+	return string(must(r.fs.ReadFile(r.Context(), root, r.at(name))))
+}
+
+func (r *rig) names(dir string) (names []string) {
+	r.is(folder.Each(r.Context(), r.fs, r.stat(dir).Ino, func(e *dfs.Entry) error { names = append(names, e.Name); return nil }), nil)
+	return slices.Sorted(slices.Values(names))
+}
+
+func (r *rig) equal(names ...string) {
+	r.Helper()
+	for _, name := range names {
+		r.is(r.read(name) == string(must(os.ReadFile(filepath.Join(r.dir, name)))), true)
+	}
+}
+
+func random(n int) string {
+	b := make([]byte, n)
+	must(rand.NewChaCha8([32]byte{}).Read(b))
+	return string(b)
+}
+
+func catchesUp(r *rig) {
+	r.sh("mkdir d; echo one >d/f; echo two >g; head -c 3000000 /dev/urandom >large; ln large d/link; ln -s /etc s; mkfifo p; touch -d @1 d/f large")
+	r.run()
+	r.is(r.Copied, transfer.Count{Files: 5, Bytes: 3000008})
+	r.is(r.Read, 3000008)
+	r.is(r.fs.Stats().Cache.Bytes > 0, true) // of the bytes that were read back
+	r.run()
+	r.is([]int64{r.Read, r.Copied.Files, r.Unchanged}, "[0 0 5]")
+
+	// Edits that keep size and mtime, on both sides.
+	r.sh("echo new >d/f; printf changed | dd of=large bs=1M seek=1 conv=notrunc; touch -d @1 d/f large")
+	g := r.stat("g")
+	r.is(r.fs.WriteFile(r.Context(), root, r.at("g"), []byte("bad\n"), 0), nil)
+	must(r.fs.SetAttr(r.Context(), root, g.Ino, client.SetAttr{Mtime: &g.Mtime}))
+	r.run()
+	r.equal("d/f", "g", "large")
+	r.is(r.stat("large").Ino, r.stat("d/link").Ino)
+
+	r.is(os.RemoveAll(string(r.spec.Manifest)), nil)
+	for _, read := range []int64{3000008, 0} {
+		r.run()
+		r.is([]int64{r.Read, r.Copied.Files}, []int64{read, 0})
+	}
+}
+
+func deletesWithCare(r *rig) {
+	r.sh("mkdir d e; touch a b c d/x d/y.tmp e/z")
+	r.run()
+	r.sh("rm -r a d e; touch e n n.tmp")
+	r.spec.Exclude = [][]byte{[]byte("*.tmp")}
+	r.run("e")
+	r.spec.Delete, r.spec.DryRun = true, true
+	r.run()
+	r.is(r.planned, "[remove:a remove:d/x remove:e/z replace:e]")
+	r.spec.DryRun = false
+	fails := func(kind tree.Kind) func(*entry) {
+		return func(e *entry) {
+			if e.Name == "b" {
+				e.Kind, e.err = kind, dfs.EACCES
+			}
+		}
+	}
+	r.is(r.tryWith(fails(tree.Enter)), nil)
+	r.is(r.names(""), "[a b c d e n]")
+	r.is(r.tryWith(fails(tree.Put)), nil)
+	r.is([][]string{r.lost, r.names(""), r.names("d")}, "[[b] [b c d e n] [y.tmp]]")
+	r.sh("rm b c e n")
+	r.is(cli.Code(r.try()), cli.ExitRefused)
+	r.sh("touch other")
+	r.spec.Confirmed = false
+	r.run()
+	r.is(r.names(""), "[b c d e n]")
+}
+
+func leavesAChangingFileOut(r *rig) {
+	r.sh("echo old >f")
+	r.run()
+	r.sh("head -c 100000 /dev/urandom >f")
+	r.spec.Delete = true
+	r.is(r.tryWith(func(e *entry) {
+		if e.Name == "f" {
+			r.sh("printf x | dd of=f conv=notrunc")
+		}
+	}), nil)
+	r.is([]any{r.lost, r.names(""), r.read("f")}, "[[f] [f] old\n]")
+}
+
+func goesOnWithinAFile(r *rig) {
+	s := r.serve(map[string]string{"f": random(5 << 20)})
+	s.cuts.Store(bodyTries)
+	r.is(errors.Is(r.try(), store.ErrUnreachable), true)
+	part := r.stat(r.names("")[0])
+	r.is([]any{folder.IsStaged(r.names("")[0]), part.Size}, []any{true, 4 << 20})
+	s.cuts.Store(bodyTries - 1)
+	r.run()
+	r.is([]any{r.names(""), r.stat("f").Ino == part.Ino, r.read("f") == s.objects["f"]}, "[[f] true true]")
+}
+
+func namesNoWrongCopy(r *rig) {
+	r.sh("echo one >f")
+	err := r.tryWith(func(e *entry) {
+		if e.Kind == tree.Put {
+			e.file = forging{e.file, e}
+			e.whole = nil
+		}
+	})
+	r.is(errors.Is(err, errDiffers), true)
+	r.is(slices.Contains(r.names(""), "f"), false)
+	r.sh("mv f g")
+	r.run()
+	r.is(r.names(""), "[g]")
+}
+
+// forging lets the hash of the source differ from the bytes that are written.
+type forging struct {
+	file
+	e *entry
+}
+
+func (forging) ReadAt(context.Context, []byte, int64) error { return nil }
+func (f forging) unchanged() error                          { return f.e.sum.WriteByte(1) }
+
+func findsHolesByZeros(r *rig) {
+	f := must(os.Create(r.dir + "/f"))
+	defer f.Close()
+	const pages = rangesMax + 10
+	for i := range int64(pages) {
+		must(f.WriteAt([]byte{1}, (2*i+1)*dfs.PageBytes))
+	}
+	r.is(f.Truncate(3*pages*dfs.PageBytes), nil)
+	r.spec.Checksum = true
+	for _, copied := range []int{1, 0} {
+		r.run()
+		r.is([]any{r.Copied.Files, r.stat("f").Alloc}, []int{copied, pages * dfs.PageBytes})
+	}
+	r.equal("f")
+}
+
+func keepsTheRate(r *rig) {
+	r.sh("for n in 60000 60001 100000; do head -c $n /dev/urandom >$n; done")
+	r.spec.Rate = 1e6
+	began := time.Now()
+	r.run()
+	r.is(time.Since(began) > 190*time.Millisecond, true)
+}
+
+type textContent string
+
+func (t textContent) ReadAt(_ context.Context, p []byte, off int64) error {
+	copy(p, t[off:])
+	return nil
+}
+
+func restores(r *rig) {
+	repo := must(restic.Init(r.Context(), must(store.Open(store.Location{URL: r.dir})), "pw"))
+	dir, large := tree.Inode{Mode: dfs.TypeDir | 0o750, Policy: must(dfs.Copies(2))}, random(100_000)
+	for i, text := range []string{"one", large} {
+		_, _, err := repo.Backup(r.Context(), func(ctx context.Context, sink tree.Sink) (err error) {
+			size := int64(len(text))
+			for _, record := range []*tree.Record{
+				{Kind: tree.Enter, Inode: dir, Settings: []byte("settings")}, {Kind: tree.Enter, Name: "cache", Inode: dir}, {Kind: tree.Leave},
+				{Kind: tree.Put, Name: "f", Inode: tree.Inode{Mode: dfs.TypeFile, Size: size}, Data: []tree.Range{{End: size}}, Content: textContent(text)},
+				{Kind: tree.Leave},
+			} {
+				err = errors.Join(err, sink(ctx, record))
+			}
+			return err
+		}, restic.Options{Time: time.Unix(int64(10+10*i), 0), Path: "/site"})
+		r.is(err, nil)
+	}
+	r.spec.Password, r.spec.At, r.spec.Exclude = []byte("pw"), time.Unix(15, 0), [][]byte{[]byte("/cache")}
+	done := must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	r.is([]any{string(done.Settings), r.names(""), r.read("f"), r.stat("f").Layout, r.lost}, "[settings [f] one copies=2 []]")
+
+	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
+	r.spec.At, r.spec.Exclude = time.Time{}, nil
+	must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[cache f] one [f]]")
+}
+
+func TestChoiceOfABackup(t *testing.T) {
+	all := []restic.Snapshot{{ID: restic.ID{0x11}, Path: "/a", Time: time.Unix(1, 0)}, {ID: restic.ID{0x12}, Path: "/b", Time: time.Unix(2, 0)}}
+	for want, spec := range map[string]transfer.Job{
+		"--of": {}, "/a <nil>": {Of: []byte("a/")}, "/b <nil>": {ID: "12"}, "several backups": {ID: "1"}, "no such": {ID: "2"},
+		"that old": {Of: []byte("/b"), At: time.Unix(1, 0)},
+	} {
+		s, err := (&backup{job: &job{Job: spec}}).choose(all)
+		if got := fmt.Sprintln(s.Path, err); !strings.Contains(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+func TestOnlyARealNFSv4ACLIsLost(t *testing.T) {
+	ace := func(flags uint32, who string) []byte {
+		b := must(binary.Append(nil, binary.BigEndian, []uint32{0, flags, 7, uint32(len(who))}))
+		return append(append(b, who...), make([]byte, -len(who)&3)...)
+	}
+	for i, last := range [][]byte{ace(0, "EVERYONE@"), ace(1, "EVERYONE@"), ace(0, "bob@x"), ace(0, "OWNER@")[:18]} {
+		if got := onlyMode(bytes.Join([][]byte{{0, 0, 0, 3}, ace(0, "OWNER@"), ace(0x40, "GROUP@"), last}, nil)); got != (i == 0) {
+			t.Errorf("%q: %v", last, got)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/mirror/folder"
+	"dfs/mirror/tree"
+)
+
+// local is a folder of this machine. Each call names one entry of an open folder, so no rename and no symlink leads outside.
+type local struct {
+	*job
+	device uint64
+}
+
+const listNames = 512 // at once
+
+func openLocal(ctx context.Context, j *job) (origin, error) {
+	top := &localFile{e: j.newEntry(nil, tree.Enter, "")}
+	defer top.close()
+	if err := top.describe(ctx); err != nil {
+		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
+	}
+	l := &local{j, top.e.device}
+	if !isFUSE(top.fd) {
+		return l, nil
+	}
+	// The source is in the same cluster if an inode there has its number and its time.
+	a, err := j.fs.GetAttr(ctx, dfs.Ino(top.e.ID))
+	if err != nil || !a.IsDir() || a.Ino.IsHidden() || a.Ctime != top.e.Ctime && top.unchanged() == nil {
+		return l, nil
+	}
+	overlap, err := j.within(ctx, j.top.Ino, a.Ino)
+	if !overlap && err == nil && len(j.missing) == 0 {
+		overlap, err = j.within(ctx, a.Ino, j.top.Ino)
+	}
+	if overlap {
+		err = cli.Refusedf("the source and the target overlap: name a target outside of %s, and not above it", j.Source)
+	}
+	return l, err
+}
+
+func isFUSE(fd int) bool {
+	var st unix.Statfs_t
+	return again(func() error { return unix.Fstatfs(fd, &st) }) == nil && st.Type == unix.FUSE_SUPER_MAGIC
+}
+
+func (l *local) feed(ctx context.Context, take func(*entry) error) error {
+	return l.readAhead(ctx, folder.BlockBytes, func(ctx context.Context, emit func(*entry)) error {
+		l.walk(ctx, &localFile{e: l.newEntry(nil, tree.Enter, "")}, func(e *entry) {
+			if e.Kind == tree.Enter && e.err == nil {
+				e.err = l.findOld(ctx, e)
+			}
+			emit(e)
+		})
+		return ctx.Err()
+	}, take)
+}
+
+func (l *local) count(ctx context.Context, add func(int64)) error {
+	l.walk(ctx, &localFile{e: l.newEntry(nil, tree.Enter, "")}, func(e *entry) {
+		var st unix.Stat_t
+		if f, is := e.file.(*localFile); is && e.Kind == tree.Put {
+			if f.regular {
+				_ = unix.Fstatat(f.dir, e.Name, &st, unix.AT_SYMLINK_NOFOLLOW) // the copy reports errors
+			}
+			add(st.Size)
+		}
+		e.release()
+	})
+	return ctx.Err()
+}
+
+// walk emits a folder. That stays open until its last entry is released.
+func (l *local) walk(ctx context.Context, dir *localFile, emit func(*entry)) {
+	e := dir.e
+	if e.err = dir.describe(ctx); e.err == nil && e.ID == uint64(l.top.Ino) && e.device != l.device && isFUSE(dir.fd) {
+		e.err = errors.New("it is the target: use --exclude")
+	}
+	if e.err != nil {
+		dir.close()
+		emit(e)
+		return
+	}
+	emit(e)
+	var err error
+	for dir.listing = os.NewFile(uintptr(dir.fd), procPath(dir.fd)); err == nil; err = cmp.Or(err, ctx.Err()) {
+		var list []fs.DirEntry
+		list, err = dir.listing.ReadDir(listNames)
+		for _, name := range list {
+			f := &localFile{e: l.newEntry(e, tree.Put, name.Name()), dir: dir.fd, regular: name.Type().IsRegular()}
+			switch {
+			case l.excludes(f.e.path) || ctx.Err() != nil:
+			case name.IsDir() && f.e.err == nil:
+				f.e.Kind = tree.Enter
+				l.walk(ctx, f, emit)
+			default:
+				f.e.file = f
+				emit(f.e)
+			}
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		rest := l.newEntry(e, 0, "")
+		rest.err = fmt.Errorf("the rest of its listing: %w", cmp.Or(errors.Unwrap(err), err))
+		emit(rest)
+	}
+	leave := l.newEntry(e, tree.Leave, "")
+	leave.file = dir
+	emit(leave)
+}
+
+func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
+
+// again repeats a system call after a signal. Network file systems do not restart all calls.
+func again(call func() error) error {
+	for {
+		if err := call(); !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
+}

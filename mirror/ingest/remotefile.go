@@ -1,0 +1,188 @@
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"crypto/md5"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"dfs"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+	"dfs/object"
+)
+
+// remoteFile is an object, or a folder of objects.
+type remoteFile struct {
+	*bucket
+	e    *entry
+	part string            // of the key
+	info *minio.ObjectInfo // nil: the folder is no object
+}
+
+const bodyTries = 4
+
+func (f *remoteFile) describe(ctx context.Context) error {
+	e := f.e
+	defer func() { slices.SortFunc(e.Xattrs, func(a, b tree.Xattr) int { return cmp.Compare(a.Name, b.Name) }) }()
+	if err := f.chooseRights(ctx); err != nil {
+		return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
+	}
+	if object.IsHashed(e.Name) {
+		f.set(object.LongXattr, f.part)
+	}
+	if f.info == nil {
+		return nil
+	}
+	if e.Size, e.Mtime = f.info.Size, dfs.TimeOf(f.info.LastModified); e.Size > 0 {
+		e.Data = []tree.Range{{End: e.Size}}
+	}
+	e.version = fmt.Sprintln(f.name, f.info.Key, f.info.ETag, e.Size, e.Mtime.Sec, e.Mtime.Nsec)
+	buf := e.roomForWhole(ctx)
+	if buf == nil && e.Size > 0 {
+		buf = make([]byte, 1) // tags change without a trace in the listing, and not each server counts them for HEAD
+	}
+	header, err := f.get(ctx, buf, 0)
+	if err != nil {
+		return err
+	}
+	if f.setHeaders(header); cmp.Or(header.Get("X-Amz-Tagging-Count"), "0") == "0" {
+		return nil
+	}
+	tags, err := f.client.GetObjectTagging(ctx, f.name, f.info.Key, minio.GetObjectTaggingOptions{})
+	if err = f.location().Explain(err); isFatal(err) {
+		return err
+	} else if err != nil {
+		e.lacks = append(e.lacks, fmt.Errorf("its tags: %w", err))
+		return nil
+	}
+	pairs := url.Values{}
+	for name, value := range tags.ToMap() {
+		pairs.Set(name, value)
+	}
+	f.set(object.XattrPrefix+"tags", pairs.Encode())
+	return nil
+}
+
+// chooseRights adds what S3 does not have. A name that exists keeps it, and a new one takes it from its folder.
+func (f *remoteFile) chooseRights(ctx context.Context) error {
+	e, kind, bits := f.e, uint32(dfs.TypeFile), uint32(0o664)
+	if e.Kind == tree.Enter {
+		kind, bits = dfs.TypeDir, 0o2775
+	}
+	if old := &e.old; old.Type() == kind {
+		e.Inode = tree.Inode{Mode: old.Mode, UID: old.UID, GID: old.GID, Mtime: old.Mtime, Protections: old.Flags & (dfs.FlagImmutable | dfs.FlagAppendOnly)}
+		if kind == dfs.TypeFile {
+			e.Mode &^= 0o6000 // other bytes must not inherit privileges
+		}
+		names, err := f.fs.ListXattr(ctx, root, old.Ino)
+		for _, name := range names {
+			if err == nil && name != dfs.XattrCapability && (e.in == nil || !strings.HasPrefix(name, object.XattrPrefix)) {
+				x := tree.Xattr{Name: name}
+				x.Value, err = f.fs.GetXattr(ctx, root, old.Ino, name)
+				e.Xattrs = append(e.Xattrs, x)
+			}
+		}
+		return err
+	}
+	in := cmp.Or(e.in, e) // a dry run does not create the top
+	e.Inode = tree.Inode{Mode: kind | in.Mode&bits, UID: in.UID, GID: in.GID, Mtime: dfs.TimeOf(time.Now())}
+	if in.Mode&0o1000 != 0 { // the group could not replace the file either
+		e.Mode &^= 0o020
+	}
+	for _, x := range in.Xattrs {
+		if x.Name == dfs.XattrAccessACL || x.Name == dfs.XattrDefaultACL && kind == dfs.TypeDir {
+			e.Xattrs = append(e.Xattrs, x)
+		}
+	}
+	return nil
+}
+
+func (f *remoteFile) set(name, value string) {
+	if value != "" {
+		f.e.Xattrs = append(f.e.Xattrs, tree.Xattr{Name: name, Value: []byte(value)})
+	}
+}
+
+func (f *remoteFile) setHeaders(header http.Header) {
+	e, meta := f.e, url.Values{}
+	for name, values := range header {
+		name, value := strings.ToLower(name), strings.Join(values, ",")
+		switch name {
+		case "content-type", "content-encoding", "content-disposition", "content-language", "cache-control", "expires":
+			f.set(object.XattrPrefix+name, value)
+		case "x-amz-website-redirect-location":
+			f.set(object.XattrPrefix+"redirect", value)
+		case "x-amz-object-lock-mode", "x-amz-object-lock-legal-hold", "x-amz-missing-meta":
+			if value != "OFF" && value != "" {
+				e.lacks = append(e.lacks, fmt.Errorf("%s: %.100q", name, value))
+			}
+		}
+		if own, is := strings.CutPrefix(name, "x-amz-meta-"); is {
+			meta.Set(own, value)
+		}
+	}
+	f.set(object.XattrPrefix+"meta", meta.Encode())
+
+	a, d := &dfs.Attr{Mode: e.Mode, Size: uint64(e.Size), Mtime: e.Mtime}, object.Digest{ETag: strings.ToLower(f.info.ETag)}
+	if d.ETag == "" || object.DigestOf(d.For(a), a) != d {
+		e.lacks = append(e.lacks, fmt.Errorf("its ETag %.100q, which is not hexadecimal", f.info.ETag))
+		d.ETag = fmt.Sprintf("%x-1", md5.Sum([]byte(e.version))) // without one, S3 would hide the metadata
+	}
+	f.set(object.DigestXattr, d.For(a))
+	if sum, err := hex.DecodeString(d.ETag); err == nil && len(sum) == md5.Size && cmp.Or(header.Get("X-Amz-Server-Side-Encryption"), "AES256") == "AES256" {
+		e.md5 = sum // not so after an upload in parts, or with a key of KMS
+	}
+}
+
+// get reads a part of the version that was listed. The client repeats a request only up to the header of the answer.
+func (f *remoteFile) get(ctx context.Context, p []byte, off int64) (http.Header, error) {
+	var options minio.GetObjectOptions
+	_ = options.SetMatchETag(f.info.ETag) // fails without one
+	if int64(len(p)) < f.info.Size {
+		_ = options.SetRange(off, off+int64(len(p))-1)
+	}
+	for try := 1; ; try++ {
+		body, info, header, err := minio.Core{Client: f.client}.GetObject(ctx, f.name, f.info.Key, options)
+		switch answer := minio.ToErrorResponse(err); {
+		case answer.Code == minio.NoSuchKey:
+			return nil, errGone
+		case answer.StatusCode == http.StatusPreconditionFailed:
+			return nil, errChanged
+		case answer.StatusCode > http.StatusNotImplemented:
+			return nil, fatal{f.location().Explain(err)}
+		case err != nil:
+			return nil, f.location().Explain(err)
+		}
+		_, err = io.ReadFull(body, p)
+		surplus, _ := io.CopyN(io.Discard, body, 1)
+		switch _ = body.Close(); {
+		case info.ETag != f.info.ETag:
+			return nil, errChanged
+		case surplus > 0 || info.Size >= 0 && info.Size != int64(len(p)):
+			return nil, errors.New("the server sends other bytes than were requested")
+		case err == nil || ctx.Err() != nil:
+			return header, ctx.Err()
+		case try == bodyTries:
+			return nil, fmt.Errorf("%w from %s for %q: %w", store.ErrUnreachable, f.Access.Endpoint, f.info.Key, err)
+		}
+	}
+}
+
+func (f *remoteFile) ReadAt(ctx context.Context, p []byte, off int64) error {
+	_, err := f.get(ctx, p, off)
+	return err
+}
+
+func (*remoteFile) unchanged() error { return nil }
+func (*remoteFile) close()           {}

@@ -1,0 +1,162 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/cli"
+	"dfs/internal/transfer"
+	"dfs/mirror/restic"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+)
+
+// Restored is what a restore leaves to its caller.
+type Restored struct {
+	Top      dfs.Ino
+	Settings []byte // to apply there; none after a dry run
+}
+
+// Restore copies a backup from a repository of restic. It calls tell for one event at a time.
+func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(transfer.Event)) (Restored, error) {
+	j, err := newJob(ctx, fs, spec, tell)
+	if err != nil {
+		return Restored{}, err
+	}
+	b := &backup{job: j}
+	if err := b.open(ctx); err != nil {
+		return Restored{}, err
+	}
+	j.policies = true
+	if err := j.run(ctx, b); err != nil || j.DryRun {
+		return Restored{}, err
+	}
+	return Restored{j.top.Ino, b.settings}, nil
+}
+
+// backup is a snapshot in a repository. Its reader reads ahead by itself.
+type backup struct {
+	*job
+	repo     *restic.Repo
+	snapshot restic.Snapshot
+	settings []byte
+}
+
+func (b *backup) open(ctx context.Context) error {
+	place, err := store.Open(b.location())
+	if err != nil {
+		return err
+	}
+	if b.repo, err = restic.Open(ctx, place, string(b.Password)); err != nil {
+		return err
+	}
+	if strings.HasPrefix(string(b.Source), "/") { // a repository in the target would be overwritten
+		if _, err := openLocal(ctx, b.job); err != nil {
+			return err
+		}
+	}
+	all, err := b.repo.Snapshots(ctx)
+	if err != nil && (len(all) == 0 || !errors.Is(err, restic.ErrDamaged)) {
+		return err
+	} else if err != nil && b.ID == "" {
+		b.lose(".", fmt.Errorf("there may be a newer backup: %w", err))
+	}
+	if b.snapshot, err = b.choose(all); err != nil {
+		return err
+	}
+	b.note("from %s", describe(b.snapshot))
+	found := errors.New("the top is readable") // which is worth knowing before the target is created
+	if err := b.walk(ctx, func(*entry) error { return found }); !errors.Is(err, found) {
+		return err
+	}
+	return nil
+}
+
+func describe(s restic.Snapshot) string {
+	return fmt.Sprintf("the backup %.8s of %s at %s", s.ID, cli.Printable(s.Path), s.Time.Local().Format(time.DateTime+"Z07:00"))
+}
+
+func (b *backup) choose(all []restic.Snapshot) (none restic.Snapshot, _ error) {
+	if len(all) == 0 {
+		return none, fmt.Errorf("%s has no backup", b.Source)
+	}
+	fitting := slices.DeleteFunc(slices.Clone(all), func(s restic.Snapshot) bool {
+		return !strings.HasPrefix(s.ID.String(), b.ID) || len(b.Of) > 0 && s.Path != path.Clean("/"+string(b.Of))
+	})
+	if len(fitting) == 0 {
+		return none, fmt.Errorf("%s has no such backup: the newest is %s", b.Source, describe(all[len(all)-1]))
+	}
+	for _, s := range fitting[1:] {
+		if b.ID != "" {
+			return none, cli.Usagef("the ids of several backups begin with %s", b.ID)
+		} else if s.Path != fitting[0].Path {
+			return none, cli.Usagef("%s has backups of several folders, such as %q and %q: name one with --of", b.Source, fitting[0].Path, s.Path)
+		}
+	}
+	for _, s := range slices.Backward(fitting) {
+		if b.At.IsZero() || !s.Time.After(b.At) {
+			return s, nil
+		}
+	}
+	return none, fmt.Errorf("no backup is that old: the oldest is %s", describe(fitting[0]))
+}
+
+func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
+	var in *entry
+	leftOut := 0 // depth within a folder
+	return b.repo.Read(b.snapshot, string(b.Only))(ctx, func(_ context.Context, r *tree.Record) error {
+		e := b.newEntry(in, r.Kind, r.Name)
+		e.Inode, e.Data, e.Settings, e.file = r.Inode, r.Data, r.Settings, storedFile{r.Content}
+		skip := leftOut > 0 || r.Name != "" && b.excludes(e.path)
+		switch {
+		case r.Kind == tree.Enter && (skip || e.err != nil):
+			leftOut++
+		case r.Kind == tree.Enter:
+			in = e
+		case r.Kind == tree.Leave && skip:
+			leftOut--
+		case r.Kind == tree.Leave:
+			in = in.in
+		}
+		if skip {
+			return nil
+		}
+		return visit(e)
+	})
+}
+
+func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
+	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
+	return b.walk(ctx, func(e *entry) error {
+		if e.version = top + e.path; e.in == nil {
+			b.settings = e.Settings
+		}
+		if e.Kind != tree.Leave && e.err == nil {
+			e.err = b.findOld(ctx, e)
+		}
+		defer e.release()
+		return take(e)
+	})
+}
+
+func (b *backup) count(ctx context.Context, add func(int64)) error {
+	return b.walk(ctx, func(e *entry) error {
+		if e.Kind == tree.Put {
+			add(e.Size)
+		}
+		return nil
+	})
+}
+
+type storedFile struct{ tree.Content }
+
+func (storedFile) describe(context.Context) error { return nil }
+func (storedFile) unchanged() error               { return nil }
+func (storedFile) close()                         {}

@@ -1,0 +1,77 @@
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/cli"
+	"dfs/mirror/folder"
+)
+
+// findTarget follows no symlink, because any user may have put one there.
+func (j *job) findTarget(ctx context.Context) (err error) {
+	j.missing = strings.FieldsFunc(path.Clean("/"+string(j.Path)), func(c rune) bool { return c == '/' })
+	j.top, err = j.fs.GetAttr(ctx, cmp.Or(dfs.Ino(j.Folder), j.fs.Root()))
+	for ; err == nil && len(j.missing) > 0; j.missing = j.missing[1:] {
+		a, err := j.fs.Lookup(ctx, root, j.top.Ino, j.missing[0])
+		switch {
+		case errors.Is(err, dfs.ENOENT):
+			return nil
+		case err != nil:
+			return fmt.Errorf("%q in the target: %w", j.missing[0], err)
+		case !a.IsDir() || a.Ino.IsHidden():
+			return cli.Usagef("%q in the target: want a folder outside of snapshots and the trash, and no symlink", j.missing[0])
+		}
+		j.top = a
+	}
+	return err
+}
+
+// claimTarget creates the target, and keeps other jobs out of it. They would take each other's temporary files.
+func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error) {
+	for ; len(j.missing) > 0; j.missing = j.missing[1:] {
+		owner := dfs.Cred{UID: j.top.UID, GID: j.top.GID, Checked: true}
+		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], 0o755); err != nil {
+			return nil, fmt.Errorf("create the target: %w", err)
+		}
+	}
+	name := fmt.Sprint("dfs-import-", uint64(j.top.Ino))
+	if lock, err = j.fs.LockName(ctx, name, dfs.LockAlone, false); errors.Is(err, dfs.EAGAIN) {
+		j.note("waiting for another import or restore into this folder, or for the session of a killed one to end: see 'dfs lock list'")
+		if lock, err = j.fs.LockName(ctx, name, dfs.LockAlone, true); err == nil {
+			j.top, err = j.fs.GetAttr(ctx, j.top.Ino)
+		}
+	}
+	return lock, err
+}
+
+// findOld looks an entry up in the target. Its folder has been looked up.
+func (j *job) findOld(ctx context.Context, e *entry) (err error) {
+	switch {
+	case e.in == nil && len(j.missing) == 0:
+		e.old = j.top
+	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0:
+		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
+			return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
+		}
+	}
+	return nil
+}
+
+// within reports whether a folder of dfs is another one, or below it.
+func (j *job) within(ctx context.Context, inner, outer dfs.Ino) (bool, error) {
+	for inner != outer && inner != j.fs.Root() {
+		list, err := j.fs.ReadDir(ctx, root, inner, 0, 1, false)
+		if err != nil || list.Parent == inner {
+			return false, err
+		}
+		inner = list.Parent
+	}
+	return inner == outer, nil
+}

@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// buildMirror is buildS3 for dfs-mirror.
+var buildMirror = sync.OnceValue(func() error {
+	if *bin != "" {
+		return nil
+	}
+	return runLine([]string{"go", "-C", filepath.Join(repository(), "mirror"), "build", "-buildvcs=false", "-o", binaries, "./cmd/..."})
+})
+
+func TestImportKeepsFilesAndObjects(t *testing.T) {
+	h := newHistory(t)
+	must(t, buildMirror())
+	gateway, client := h.localS3(t)
+	env := "export S=" + t.TempDir() + " DFS_MANIFEST=" + t.TempDir() + " AWS_ACCESS_KEY_ID=" + s3ID + " AWS_SECRET_ACCESS_KEY=" + s3Secret +
+		" DFS_ENDPOINT=" + regexp.MustCompile(`serving S3" url=(\S+)`).FindStringSubmatch(lastLines(gateway.log, 1000))[1] +
+		`; unset AWS_SESSION_TOKEN AWS_CA_BUNDLE; same() { rsync -niaHAXc --delete $S/ $1 >said; cat said; test ! -s said; }; `
+	h.run(0, env+`(cd $S; mkdir -p d/e; echo one >d/f; ln d/f link; ln -s /etc sym; mkfifo fifo; mknod null c 1 3; touch "$(printf 'a\377')"
+			head -c 3000000 /dev/urandom >large; chown -h 7:8 large sym; chmod 6755 large; echo x | dd of=sparse bs=1M seek=9
+			setfacl -m u:9:r d/f fifo; setfacl -dm g:9:rx d; setfattr -n user.a -v b d large; setfattr -hn trusted.a -v b sym)
+		dfs import $S new/home --dry-run | grep 'create  new/home/d/f'; test ! -e new
+		dfs import $S new/home; same new/home; test $(stat -c %b new/home/sparse) -le 8
+		rm -r $S/d/e; echo two >$S/d/f; `+failsWith("dfs import $S new/home --delete", "not confirmed")+`
+		dfs import $S --root /new/home --delete --yes | grep '1 file with 4 B; 6 unchanged, 1 removed'; same new/home`,
+		env+failsWith("dfs import new new/home/in", "overlap")+failsWith("dfs import new/home new --delete --yes", "overlap")+
+			failsWith("dfs import $S --root /new/home/sym", "no symlink")+failsWith("dfs import $S/none other", "no such file")+"test ! -e other",
+		env+"mkdir $S/.dfs-trash; "+failsWith("dfs import $S new/home", "not kept: new/home/.dfs-trash")+"rmdir $S/.dfs-trash")
+
+	long := strings.Repeat("l", 300)
+	keys := []string{"a/b", "a", "folder/", "x%20y%2B%C3%A9", long + "/" + long}
+	for i, key := range keys {
+		must(t, client.Put("box/from/"+key, make([]byte, []int{5 << 20, 1, 0, 0, 1}[i]), "Content-Encoding", "br", "X-Amz-Meta-Iv", "1 2", "X-Amz-Tagging", "p=y"))
+	}
+	h.run(0, env+failsWith("AWS_SECRET_ACCESS_KEY=x dfs import s3://box/from box/to", "secret key .* is wrong")+
+		"dfs import s3://box/from box/to; dfs import s3://box/from box/to -o json | grep 'read_bytes.: 0'")
+	describe := func(key string) string {
+		var text strings.Builder
+		header, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil)
+		must(t, err)
+		for _, name := range []string{"ETag", "Last-Modified", "Content-Length", "Content-Type", "Content-Encoding", "X-Amz-Meta-Iv"} {
+			text.WriteString(header.Get(name) + " ")
+		}
+		_, err = client.Do(&text, http.MethodGet, "box/"+key+"?tagging=", nil)
+		must(t, err)
+		return text.String()
+	}
+	for _, key := range keys {
+		if got, want := describe("to/"+key), describe("from/"+key); got != want {
+			t.Errorf("%.9s has %s, want %s", key, got, want)
+		}
+	}
+}
