@@ -15,13 +15,13 @@ var errUnknown = errors.New("the last process of the mount may have carried the 
 // resentWithin is how long the receipts of an earlier process wait for their requests, which the kernel sends first.
 const resentWithin = time.Minute
 
-// Value gives the client the admission, and the receipt during the one call that is the request's effect.
+// Value gives the client the premises and the receipt, during the one call that is the request's effect.
 func (r *request) Value(key any) any {
 	if _, is := key.(receipt.Key); is {
 		return r.receipt.Load()
 	}
-	if _, is := key.(access.AdmissionKey); is && r.admission.count > 0 {
-		return &r.admission
+	if _, is := key.(access.PremisesKey); is && r.premises.inForce {
+		return &r.premises.current
 	}
 	return r.Lazy.Value(key)
 }
@@ -41,10 +41,7 @@ func (r *request) withReceipt(fn func(*receipt.Receipt) error) error {
 func (r *request) once(do func() error, done func(result uint64) error) error {
 	return r.withReceipt(func(mine *receipt.Receipt) error {
 		if mine.State() != receipt.Done {
-			if err := r.recheckChange(r.folder, r.facts.Name); err != nil {
-				return err
-			}
-			return do()
+			return r.whileAllowed(do)
 		}
 		if r.receipt.Store(nil); done == nil {
 			return nil

@@ -36,13 +36,19 @@ func (r *request) recheck(ino dfs.Ino, want uint32) error {
 
 // passed is recheck, and returns the permissions that admit the caller.
 func (r *request) passed(ino dfs.Ino, want uint32) (view.Rights, error) {
-	told, trust := r.fs.views.Of(ino, r.seen())
-	if trust == view.Sure {
+	told, trust := r.checkedBy(ino)
+	again := r.premises.outdated.Of(ino) != nil
+	if trust == view.Sure && !again {
 		return told, nil
 	}
 	attr, err := r.fs.client.GetAttr(r, ino)
-	if err != nil {
+	switch {
+	case err != nil:
 		return told, unlessGone(err)
+	case again && r.premises.outdated.Hold(&attr, nil):
+		return view.RightsOf(&attr), nil
+	case again && r.uid != 0 && len(r.fs.callers.Candidates(r.pid, r.uid, &attr, 0)) == 0:
+		return told, dfs.ESTALE // only the kernel knows this caller, and it checks again
 	}
 	if err = r.callerMay(&attr, want); errors.Is(err, dfs.EACCES) && trust == view.Inherited {
 		// Most likely nothing has changed, and the thread acts for another user, as below an overlay. The kernel checks again.
@@ -121,7 +127,7 @@ func (r *request) recheckFolder(attr *dfs.Attr) error {
 func (r *request) recheckXattr(ino dfs.Ino, name string, want uint32) error {
 	switch {
 	case isACL(name) && want == access.Write:
-		return r.recheckOwner(ino)
+		return r.mustOwn(ino)
 	case strings.HasPrefix(name, dfs.XattrUser):
 		return r.recheck(ino, want)
 	}
@@ -136,8 +142,11 @@ func (r *request) recheckSetAttr(ino dfs.Ino, valid uint32) error {
 	case valid&gofuse.FATTR_SIZE != 0:
 		return r.recheck(ino, access.Write)
 	case valid&(gofuse.FATTR_MODE|gofuse.FATTR_UID|gofuse.FATTR_GID) != 0, valid&(gofuse.FATTR_ATIME|gofuse.FATTR_MTIME) != 0 && valid&now != now:
-		return r.recheckOwner(ino)
-	case valid&now == now && errors.Is(r.recheckOwner(ino), dfs.EPERM): // any writer may set the times to the present
+		return r.mustOwn(ino)
+	case valid&now == now: // any writer may set the times to the present
+		if _, err := r.recheckOwner(ino); !errors.Is(err, dfs.EPERM) {
+			return nil
+		}
 		attr, err := r.fs.client.GetAttr(r, ino)
 		if err != nil {
 			return err
@@ -148,52 +157,25 @@ func (r *request) recheckSetAttr(ino dfs.Ino, valid uint32) error {
 }
 
 // recheckOwner refuses a former owner. The kernel compares the caller with the owner that it has cached, even if those
-// attributes are invalid.
-func (r *request) recheckOwner(ino dfs.Ino) error {
-	told, trust := r.fs.views.Of(ino, r.seen())
+// attributes are invalid. It returns the owner that the caller has passed for.
+func (r *request) recheckOwner(ino dfs.Ino) (uint32, error) {
+	told, trust := r.checkedBy(ino)
 	if r.uid == 0 || trust == view.Sure && told.UID == 0 { // the kernel has admitted only root
-		return nil
+		return 0, nil
 	}
 	attr, err := r.fs.client.GetAttr(r, ino)
-	if err == nil && r.admission.count == 0 { // else it is the victim in a sticky folder
-		r.admit(ino, view.RightsOf(&attr))
-	}
 	if err != nil || trust == view.Sure && told.UID == attr.UID {
-		return unlessGone(err)
+		return attr.UID, unlessGone(err)
 	}
 	users := r.fs.callers.Candidates(r.pid, r.uid, &attr, 1<<unix.CAP_FOWNER|1<<unix.CAP_CHOWN)
 	switch {
 	case r.uid == attr.UID || slices.ContainsFunc(users, func(u dfs.Cred) bool { return u.UID == 0 || u.UID == attr.UID }):
 	case len(users) > 0 || r.uid != caller.NoID && trust == view.Changed:
-		return dfs.EPERM
+		err = dfs.EPERM
 	case trust != view.Inherited && told.UID != attr.UID: // the kernel repeats a call by path, with new attributes
-		return dfs.ESTALE
+		err = dfs.ESTALE
 	}
-	return nil
-}
-
-// recheckChange is recheck for a change of a name. Only an owner may remove one from a sticky folder.
-func (r *request) recheckChange(folder dfs.Ino, name string) error {
-	if folder == 0 {
-		return nil
-	}
-	rights, err := r.passed(folder, access.Write|access.Exec)
-	if err != nil {
-		return err
-	}
-	r.admit(folder, rights)
-	if ops := r.fs.metrics; rights.Mode&unix.S_ISVTX == 0 || r.op != &ops[opUnlink] && r.op != &ops[opRmdir] && r.op != &ops[opRename] {
-		return nil
-	}
-	victim, err := r.fs.client.Lookup(r, dfs.Cred{Checked: true}, folder, name)
-	if r.admission.addSticky(&victim); err != nil {
-		return nil // the removal finds that too
-	}
-	ownsFolder := func(u dfs.Cred) bool { return u.UID == rights.UID }
-	if err = r.recheckOwner(victim.Ino); errors.Is(err, dfs.EPERM) && (r.uid == rights.UID || slices.ContainsFunc(r.fs.callers.Candidates(r.pid, r.uid, &victim, 0), ownsFolder)) {
-		return nil
-	}
-	return err
+	return attr.UID, err
 }
 
 // admitsExisting checks the caller of an open with O_CREAT if another mount has made the file since the lookup. The kernel takes

@@ -35,7 +35,7 @@ type request struct {
 	uid         uint32                          // of the caller, or caller.NoID
 	unique      uint64                          // the kernel's number
 	receipt     atomic.Pointer[receipt.Receipt] // see Value
-	admission   admission
+	premises    premises
 	facts       activity.Operation
 	watch       sync.Once
 	interrupted atomic.Bool

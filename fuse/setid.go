@@ -12,6 +12,7 @@ import (
 	"dfs/internal/access"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -94,15 +95,15 @@ func (r *request) losesSetID(ino dfs.Ino, set *client.SetAttr) (bool, error) {
 	if set.Size == nil && *set != (client.SetAttr{}) || trust == view.Sure && told.Mode&(setuid|setgid) == 0 {
 		return false, nil
 	}
-	user, plain := r.fs.callers.Plain(r.pid, caller.NoID, nil)
-	if !plain {
-		return false, nil
-	}
 	attr, err := r.fs.client.GetAttr(r, ino)
 	if err != nil || !attr.IsFile() || attr.Mode&(setuid|setgid) == 0 {
 		return false, unlessGone(err)
 	}
-	if err = r.may(&attr, access.Write, []dfs.Cred{user}); errors.Is(err, dfs.EACCES) {
+	users := r.fs.callers.Candidates(r.pid, caller.NoID, &attr, 1<<unix.CAP_FSETID)
+	if !slices.ContainsFunc(users, func(u dfs.Cred) bool { return u.UID != 0 }) {
+		return false, nil
+	}
+	if err = r.may(&attr, access.Write, r.fs.callers.Candidates(r.pid, caller.NoID, &attr, 1<<unix.CAP_DAC_OVERRIDE)); errors.Is(err, dfs.EACCES) {
 		return set.Size != nil, nil
 	}
 	return true, err

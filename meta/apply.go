@@ -127,7 +127,7 @@ func (tx *tx) applySession() (Reply, error) {
 // run carries out the operation, and makes its reply from the errno.
 func (tx *tx) run() (Reply, error) {
 	var rep Reply
-	err := cmp.Or(tx.restricted(), tx.checkProtections())
+	err := cmp.Or(tx.restricted(), tx.checkProtections(), tx.checkPremises())
 	if err == nil {
 		rep, err = tx.c.Op.apply(tx)
 	}

@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/internal/access"
+)
 
 // Command is one change, as it is in the Raft log.
 type Command struct {
@@ -13,6 +16,8 @@ type Command struct {
 	Dated   bool // the client set Time when it made the change under a lease, and the leader keeps it
 	Cred    dfs.Cred
 	Op      Op
+
+	Premises access.Premises // of a caller whom its kernel has checked; they need TrustLevel
 }
 
 // Op is what a command does: a pointer to one of the types in this file, which mirror dfs.log.v1 field by field.

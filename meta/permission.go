@@ -72,7 +72,23 @@ func (v View) mayRemove(cred *dfs.Cred, dir, victim *row.Inode) error {
 	if !cred.Checked && access.Sticks(&dir.Attr, &victim.Attr, cred) {
 		return dfs.EPERM
 	}
+	if !v.premises.Hold(&dir.Attr, &victim.Attr) {
+		return access.Outdated
+	}
 	return cmp.Or(v.mayChange(dir, access.Alters), v.mayChange(victim, access.Alters))
+}
+
+// checkPremises comes before each command, and leaves the victims to mayRemove.
+func (tx *tx) checkPremises() error {
+	tx.v.premises = tx.c.Premises
+	for _, p := range tx.c.Premises {
+		if in, err := tx.inode(p.Ino); FailureOf(err) != nil {
+			return err
+		} else if in != nil && !tx.c.Premises.Hold(&in.Attr, nil) {
+			return access.Outdated
+		}
+	}
+	return nil
 }
 
 func checkDir(in *row.Inode) error {

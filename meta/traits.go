@@ -25,6 +25,9 @@ func TraitsOf(op Op) Traits { return op.traits(nil) }
 // LevelOf returns Traits.Level.
 func LevelOf(op Op) uint32 { return op.traits(nil).Level }
 
+// Level returns the format level that a command needs.
+func (c *Command) Level() uint32 { return max(LevelOf(c.Op), levelIf(len(c.Premises) > 0, TrustLevel)) }
+
 // Name is a name in a folder.
 type Name struct {
 	Parent dfs.Ino

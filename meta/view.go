@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta/row"
 )
 
@@ -16,7 +17,8 @@ type View struct {
 	within dfs.Ino    // see Within
 	joined *joinMarks // nil: none
 
-	unprotected bool // the flags of chattr do not count
+	unprotected bool            // the flags of chattr do not count
+	premises    access.Premises // of the command
 
 	SnapshotNumber uint64 // number of the snapshot that r shows; 0: the present
 	Scope          *scope // of that snapshot; nil: it has everything

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/proto/logpb"
 )
@@ -29,7 +30,7 @@ func encodeBatch(id uint64, commands []meta.Command) ([]byte, error) {
 func levelOf(commands []meta.Command) uint32 {
 	level := uint32(1)
 	for i := range commands {
-		level = max(level, meta.LevelOf(commands[i].Op))
+		level = max(level, commands[i].Level())
 	}
 	return level
 }
@@ -216,6 +217,9 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		Session: uint64(c.Session), Seq: c.Seq, Acked: c.Acked, Time: timeToProto(c.Time),
 		Cred: &logpb.Cred{Uid: c.Cred.UID, Gid: c.Cred.GID, Groups: c.Cred.Groups, Checked: c.Cred.Checked},
 	}
+	p.Premises = slice(c.Premises, func(p access.Premise) *logpb.Premise {
+		return &logpb.Premise{Ino: uint64(p.Ino), Mode: p.Mode, Uid: p.UID, Gid: p.GID, Owners: p.Owners}
+	})
 	switch op := c.Op.(type) {
 	case *meta.Create:
 		p.Op = &logpb.Command_Create{Create: &logpb.Create{
@@ -310,6 +314,9 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 	c := meta.Command{
 		Session: dfs.SessionID(p.GetSession()), Seq: p.GetSeq(), Acked: p.GetAcked(), Time: timeFromProto(p.GetTime()),
 		Cred: dfs.Cred{UID: p.GetCred().GetUid(), GID: p.GetCred().GetGid(), Groups: p.GetCred().GetGroups(), Checked: p.GetCred().GetChecked()},
+		Premises: slice(p.GetPremises(), func(p *logpb.Premise) access.Premise {
+			return access.Premise{Ino: dfs.Ino(p.Ino), Mode: p.Mode, UID: p.Uid, GID: p.Gid, Owners: p.Owners}
+		}),
 	}
 	switch op := p.GetOp().(type) {
 	case *logpb.Command_Create:

@@ -29,7 +29,7 @@ func (n *Node) permitted(commands []meta.Command) error {
 			has = max(has, op.Level)
 			continue // its proposer has asked all masters
 		}
-		if needs := meta.LevelOf(commands[i].Op); needs > has {
+		if needs := commands[i].Level(); needs > has {
 			return &meta.LevelError{Needs: needs, Has: has}
 		}
 	}

@@ -79,7 +79,7 @@ func (n *Node) ProposeIn(ctx context.Context, term uint64, commands []meta.Comma
 // weight returns the approximate size of commands in the log.
 func weight(commands []meta.Command) (n int) {
 	for i := range commands {
-		n += 128 + 5*len(commands[i].Cred.Groups) + meta.TraitsOf(commands[i].Op).Bytes
+		n += 128 + 48*len(commands[i].Premises) + 5*len(commands[i].Cred.Groups) + meta.TraitsOf(commands[i].Op).Bytes
 	}
 	return n
 }

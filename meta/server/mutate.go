@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/intake"
@@ -147,6 +148,9 @@ func (m *mutation) decode(ctx context.Context) error {
 			}
 		}
 		m.commands[i] = meta.Command{Session: m.session, Seq: x.Seq, Acked: m.req.Acked, Time: now, Cred: rpc.CredFromProto(x.Cred), Op: op}
+		if len(x.Premises) > 0 && l.s.node.Level() >= meta.TrustLevel {
+			m.commands[i].Premises = premisesOf(x)
+		}
 		if t := rpc.TimeFromProto(x.Time); m.req.Leased && x.Time != nil && t.Nsec < 1e9 && believable(op, now.Sec-t.Sec) {
 			m.commands[i].Time, m.commands[i].Dated = t, true
 		}
@@ -160,6 +164,13 @@ func (m *mutation) decode(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func premisesOf(x *metapb.Mutation) (out access.Premises) {
+	for _, p := range x.Premises[:min(len(x.Premises), access.PremisesMax)] {
+		out = append(out, access.Premise{Ino: dfs.Ino(p.Ino), Mode: p.Mode, UID: p.Uid, GID: p.Gid, Owners: p.Owners[:min(len(p.Owners), access.PremisesMax)]})
+	}
+	return out
 }
 
 // lock excludes other sessions from what the commands change, and from locks of the same files.

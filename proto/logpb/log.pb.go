@@ -290,12 +290,13 @@ func (x *Extent) GetStart() uint32 {
 }
 
 type Command struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Session uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Seq     uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	Acked   uint64                 `protobuf:"varint,3,opt,name=acked,proto3" json:"acked,omitempty"`
-	Time    *Time                  `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"` // set by the leader
-	Cred    *Cred                  `protobuf:"bytes,5,opt,name=cred,proto3" json:"cred,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Session  uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Seq      uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Acked    uint64                 `protobuf:"varint,3,opt,name=acked,proto3" json:"acked,omitempty"`
+	Time     *Time                  `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"` // set by the leader
+	Cred     *Cred                  `protobuf:"bytes,5,opt,name=cred,proto3" json:"cred,omitempty"`
+	Premises []*Premise             `protobuf:"bytes,6,rep,name=premises,proto3" json:"premises,omitempty"` // level 13
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_Create
@@ -431,6 +432,13 @@ func (x *Command) GetTime() *Time {
 func (x *Command) GetCred() *Cred {
 	if x != nil {
 		return x.Cred
+	}
+	return nil
+}
+
+func (x *Command) GetPremises() []*Premise {
+	if x != nil {
+		return x.Premises
 	}
 	return nil
 }
@@ -6574,6 +6582,83 @@ func (x *ForgetVolume) GetTop() uint64 {
 	return 0
 }
 
+// Premise is the facts about an inode by which a kernel has allowed a change: see internal/access.
+type Premise struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Mode          uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	Uid           uint32                 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,4,opt,name=gid,proto3" json:"gid,omitempty"`
+	Owners        []uint32               `protobuf:"varint,5,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Premise) Reset() {
+	*x = Premise{}
+	mi := &file_log_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Premise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Premise) ProtoMessage() {}
+
+func (x *Premise) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Premise.ProtoReflect.Descriptor instead.
+func (*Premise) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *Premise) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Premise) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Premise) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *Premise) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *Premise) GetOwners() []uint32 {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
 type Repoint_Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Body          uint64                 `protobuf:"varint,1,opt,name=body,proto3" json:"body,omitempty"`
@@ -6586,7 +6671,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6683,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6737,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6749,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6706,7 +6791,7 @@ type Publish_OldRights struct {
 
 func (x *Publish_OldRights) Reset() {
 	*x = Publish_OldRights{}
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6718,7 +6803,7 @@ func (x *Publish_OldRights) String() string {
 func (*Publish_OldRights) ProtoMessage() {}
 
 func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6787,13 +6872,14 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xe2\x1d\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\x93\x1e\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05acked\x18\x03 \x01(\x04R\x05acked\x12$\n" +
 	"\x04time\x18\x04 \x01(\v2\x10.dfs.log.v1.TimeR\x04time\x12$\n" +
-	"\x04cred\x18\x05 \x01(\v2\x10.dfs.log.v1.CredR\x04cred\x12,\n" +
+	"\x04cred\x18\x05 \x01(\v2\x10.dfs.log.v1.CredR\x04cred\x12/\n" +
+	"\bpremises\x18\x06 \x03(\v2\x13.dfs.log.v1.PremiseR\bpremises\x12,\n" +
 	"\x06create\x18\n" +
 	" \x01(\v2\x12.dfs.log.v1.CreateH\x00R\x06create\x12&\n" +
 	"\x04link\x18\v \x01(\v2\x10.dfs.log.v1.LinkH\x00R\x04link\x12,\n" +
@@ -7285,7 +7371,13 @@ const file_log_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\fR\x04name\x12\x12\n" +
 	"\x04path\x18\x05 \x01(\fR\x04path\" \n" +
 	"\fForgetVolume\x12\x10\n" +
-	"\x03top\x18\x01 \x01(\x04R\x03topB\x11Z\x0fdfs/proto/logpbb\x06proto3"
+	"\x03top\x18\x01 \x01(\x04R\x03top\"k\n" +
+	"\aPremise\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x04 \x01(\rR\x03gid\x12\x16\n" +
+	"\x06owners\x18\x05 \x03(\rR\x06ownersB\x11Z\x0fdfs/proto/logpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -7299,7 +7391,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),             // 0: dfs.log.v1.Batch
 	(*Time)(nil),              // 1: dfs.log.v1.Time
@@ -7384,121 +7476,123 @@ var file_log_proto_goTypes = []any{
 	(*MakeVolume)(nil),        // 80: dfs.log.v1.MakeVolume
 	(*RemoveVolume)(nil),      // 81: dfs.log.v1.RemoveVolume
 	(*ForgetVolume)(nil),      // 82: dfs.log.v1.ForgetVolume
-	(*Repoint_Row)(nil),       // 83: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),     // 84: dfs.log.v1.Publish.Xattr
-	(*Publish_OldRights)(nil), // 85: dfs.log.v1.Publish.OldRights
+	(*Premise)(nil),           // 83: dfs.log.v1.Premise
+	(*Repoint_Row)(nil),       // 84: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),     // 85: dfs.log.v1.Publish.Xattr
+	(*Publish_OldRights)(nil), // 86: dfs.log.v1.Publish.OldRights
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
 	1,   // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
 	2,   // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
-	5,   // 3: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
-	6,   // 4: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
-	7,   // 5: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
-	8,   // 6: dfs.log.v1.Command.rmdir:type_name -> dfs.log.v1.Rmdir
-	9,   // 7: dfs.log.v1.Command.rename:type_name -> dfs.log.v1.Rename
-	10,  // 8: dfs.log.v1.Command.set_attr:type_name -> dfs.log.v1.SetAttr
-	11,  // 9: dfs.log.v1.Command.set_xattr:type_name -> dfs.log.v1.SetXattr
-	12,  // 10: dfs.log.v1.Command.remove_xattr:type_name -> dfs.log.v1.RemoveXattr
-	13,  // 11: dfs.log.v1.Command.commit:type_name -> dfs.log.v1.Commit
-	24,  // 12: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
-	25,  // 13: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
-	26,  // 14: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
-	27,  // 15: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
-	28,  // 16: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
-	29,  // 17: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
-	30,  // 18: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
-	33,  // 19: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
-	35,  // 20: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
-	36,  // 21: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
-	18,  // 22: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
-	19,  // 23: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
-	20,  // 24: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
-	21,  // 25: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
-	14,  // 26: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
-	23,  // 27: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
-	22,  // 28: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
-	38,  // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
-	37,  // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
-	34,  // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
-	46,  // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
-	40,  // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
-	39,  // 34: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
-	41,  // 35: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
-	42,  // 36: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	54,  // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	57,  // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	58,  // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	59,  // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	60,  // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	61,  // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	62,  // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	63,  // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	64,  // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	65,  // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	66,  // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	68,  // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	70,  // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	71,  // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	55,  // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	56,  // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	48,  // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	49,  // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	50,  // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	51,  // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	52,  // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	53,  // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	69,  // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	74,  // 60: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
-	75,  // 61: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
-	76,  // 62: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
-	77,  // 63: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
-	78,  // 64: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
-	79,  // 65: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	80,  // 66: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
-	81,  // 67: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
-	82,  // 68: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
-	43,  // 69: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
-	1,   // 70: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 71: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 72: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 73: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 74: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 75: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 76: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 77: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 78: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 79: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 80: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 81: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 82: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 83: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	45,  // 84: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	44,  // 85: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 86: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 87: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	47,  // 88: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	44,  // 89: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	83,  // 90: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	67,  // 91: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	67,  // 92: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 93: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 94: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 95: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	72,  // 96: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	73,  // 97: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 98: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	84,  // 99: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	85,  // 100: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
-	72,  // 101: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	73,  // 102: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 103: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 104: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	105, // [105:105] is the sub-list for method output_type
-	105, // [105:105] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	83,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
+	5,   // 4: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
+	6,   // 5: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
+	7,   // 6: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
+	8,   // 7: dfs.log.v1.Command.rmdir:type_name -> dfs.log.v1.Rmdir
+	9,   // 8: dfs.log.v1.Command.rename:type_name -> dfs.log.v1.Rename
+	10,  // 9: dfs.log.v1.Command.set_attr:type_name -> dfs.log.v1.SetAttr
+	11,  // 10: dfs.log.v1.Command.set_xattr:type_name -> dfs.log.v1.SetXattr
+	12,  // 11: dfs.log.v1.Command.remove_xattr:type_name -> dfs.log.v1.RemoveXattr
+	13,  // 12: dfs.log.v1.Command.commit:type_name -> dfs.log.v1.Commit
+	24,  // 13: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
+	25,  // 14: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
+	26,  // 15: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
+	27,  // 16: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
+	28,  // 17: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
+	29,  // 18: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
+	30,  // 19: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
+	33,  // 20: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
+	35,  // 21: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
+	36,  // 22: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
+	18,  // 23: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
+	19,  // 24: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
+	20,  // 25: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
+	21,  // 26: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
+	14,  // 27: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
+	23,  // 28: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
+	22,  // 29: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
+	38,  // 30: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
+	37,  // 31: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
+	34,  // 32: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
+	46,  // 33: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	40,  // 34: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
+	39,  // 35: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
+	41,  // 36: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
+	42,  // 37: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
+	54,  // 38: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	57,  // 39: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	58,  // 40: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	59,  // 41: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	60,  // 42: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	61,  // 43: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	62,  // 44: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	63,  // 45: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	64,  // 46: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	65,  // 47: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	66,  // 48: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	68,  // 49: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	70,  // 50: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	71,  // 51: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	55,  // 52: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	56,  // 53: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	48,  // 54: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	49,  // 55: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	50,  // 56: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	51,  // 57: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	52,  // 58: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	53,  // 59: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	69,  // 60: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	74,  // 61: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
+	75,  // 62: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
+	76,  // 63: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
+	77,  // 64: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
+	78,  // 65: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
+	79,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	80,  // 67: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	81,  // 68: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	82,  // 69: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	43,  // 70: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
+	1,   // 71: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 72: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 73: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 74: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 75: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 76: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 77: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 78: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 79: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 80: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 81: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 82: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 83: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 84: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	45,  // 85: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	44,  // 86: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 87: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 88: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	47,  // 89: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	44,  // 90: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	84,  // 91: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	67,  // 92: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	67,  // 93: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 94: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 95: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 96: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	72,  // 97: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	73,  // 98: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 99: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	85,  // 100: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	86,  // 101: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
+	72,  // 102: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	73,  // 103: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 104: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 105: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	106, // [106:106] is the sub-list for method output_type
+	106, // [106:106] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7583,7 +7677,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   86,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

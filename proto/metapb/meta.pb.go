@@ -3031,7 +3031,8 @@ type Mutation struct {
 	Op isMutation_Op `protobuf_oneof:"op"`
 	// Inodes that the session expects to change next. The leader recalls their leases with those of this change,
 	// and grants exclusive ones, also right after a conflict. It may leave some out.
-	Wanted        []uint64 `protobuf:"varint,20,rep,packed,name=wanted,proto3" json:"wanted,omitempty"`
+	Wanted        []uint64   `protobuf:"varint,20,rep,packed,name=wanted,proto3" json:"wanted,omitempty"`
+	Premises      []*Premise `protobuf:"bytes,21,rep,name=premises,proto3" json:"premises,omitempty"` // from format level 13 on, the change fails with ERESTART unless they hold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3245,6 +3246,13 @@ func (x *Mutation) GetWanted() []uint64 {
 	return nil
 }
 
+func (x *Mutation) GetPremises() []*Premise {
+	if x != nil {
+		return x.Premises
+	}
+	return nil
+}
+
 type isMutation_Op interface {
 	isMutation_Op()
 }
@@ -3345,6 +3353,83 @@ func (*Mutation_CopyRange) isMutation_Op() {}
 
 func (*Mutation_Access) isMutation_Op() {}
 
+// Premise is the facts about an inode by which a kernel has allowed a change: see internal/access.
+type Premise struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Mode          uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	Uid           uint32                 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,4,opt,name=gid,proto3" json:"gid,omitempty"`
+	Owners        []uint32               `protobuf:"varint,5,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Premise) Reset() {
+	*x = Premise{}
+	mi := &file_meta_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Premise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Premise) ProtoMessage() {}
+
+func (x *Premise) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Premise.ProtoReflect.Descriptor instead.
+func (*Premise) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *Premise) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Premise) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Premise) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *Premise) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *Premise) GetOwners() []uint32 {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
 type MutationReply struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Errno    uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
@@ -3365,7 +3450,7 @@ type MutationReply struct {
 
 func (x *MutationReply) Reset() {
 	*x = MutationReply{}
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3462,7 @@ func (x *MutationReply) String() string {
 func (*MutationReply) ProtoMessage() {}
 
 func (x *MutationReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3475,7 @@ func (x *MutationReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationReply.ProtoReflect.Descriptor instead.
 func (*MutationReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MutationReply) GetErrno() uint32 {
@@ -3482,7 +3567,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3579,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3592,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -3591,7 +3676,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3688,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3701,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -3650,7 +3735,7 @@ type Unlink struct {
 
 func (x *Unlink) Reset() {
 	*x = Unlink{}
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3747,7 @@ func (x *Unlink) String() string {
 func (*Unlink) ProtoMessage() {}
 
 func (x *Unlink) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3760,7 @@ func (x *Unlink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlink.ProtoReflect.Descriptor instead.
 func (*Unlink) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Unlink) GetParent() uint64 {
@@ -3702,7 +3787,7 @@ type Rmdir struct {
 
 func (x *Rmdir) Reset() {
 	*x = Rmdir{}
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3714,7 +3799,7 @@ func (x *Rmdir) String() string {
 func (*Rmdir) ProtoMessage() {}
 
 func (x *Rmdir) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3727,7 +3812,7 @@ func (x *Rmdir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rmdir.ProtoReflect.Descriptor instead.
 func (*Rmdir) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Rmdir) GetParent() uint64 {
@@ -3758,7 +3843,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3855,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +3868,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Rename) GetParent() uint64 {
@@ -3847,7 +3932,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +3944,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +3957,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -3964,7 +4049,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4061,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4074,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -4030,7 +4115,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4127,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4140,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -4084,7 +4169,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4096,7 +4181,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4109,7 +4194,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Commit) GetFiles() []*FileCommit {
@@ -4150,7 +4235,7 @@ type FileCommit struct {
 
 func (x *FileCommit) Reset() {
 	*x = FileCommit{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4247,7 @@ func (x *FileCommit) String() string {
 func (*FileCommit) ProtoMessage() {}
 
 func (x *FileCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4260,7 @@ func (x *FileCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileCommit.ProtoReflect.Descriptor instead.
 func (*FileCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FileCommit) GetIno() uint64 {
@@ -4253,7 +4338,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4350,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4363,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -4328,7 +4413,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4340,7 +4425,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4353,7 +4438,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -4438,7 +4523,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4535,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4548,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -4504,7 +4589,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +4601,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +4614,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -4558,7 +4643,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4655,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4668,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -4627,7 +4712,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4724,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4737,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -4701,7 +4786,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4713,7 +4798,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4726,7 +4811,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -4754,7 +4839,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4766,7 +4851,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4779,7 +4864,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -4813,7 +4898,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4910,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4923,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -4871,7 +4956,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4883,7 +4968,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4896,7 +4981,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LookupRequest) GetParent() uint64 {
@@ -4970,7 +5055,7 @@ type LookupReply struct {
 
 func (x *LookupReply) Reset() {
 	*x = LookupReply{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5067,7 @@ func (x *LookupReply) String() string {
 func (*LookupReply) ProtoMessage() {}
 
 func (x *LookupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5080,7 @@ func (x *LookupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupReply.ProtoReflect.Descriptor instead.
 func (*LookupReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LookupReply) GetErrno() uint32 {
@@ -5063,7 +5148,7 @@ type GetAttrRequest struct {
 
 func (x *GetAttrRequest) Reset() {
 	*x = GetAttrRequest{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5160,7 @@ func (x *GetAttrRequest) String() string {
 func (*GetAttrRequest) ProtoMessage() {}
 
 func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5173,7 @@ func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrRequest.ProtoReflect.Descriptor instead.
 func (*GetAttrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetAttrRequest) GetIno() uint64 {
@@ -5159,7 +5244,7 @@ type GetAttrReply struct {
 
 func (x *GetAttrReply) Reset() {
 	*x = GetAttrReply{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5256,7 @@ func (x *GetAttrReply) String() string {
 func (*GetAttrReply) ProtoMessage() {}
 
 func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5269,7 @@ func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrReply.ProtoReflect.Descriptor instead.
 func (*GetAttrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetAttrReply) GetErrno() uint32 {
@@ -5226,7 +5311,7 @@ type MissedNames struct {
 
 func (x *MissedNames) Reset() {
 	*x = MissedNames{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5238,7 +5323,7 @@ func (x *MissedNames) String() string {
 func (*MissedNames) ProtoMessage() {}
 
 func (x *MissedNames) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5251,7 +5336,7 @@ func (x *MissedNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
 func (*MissedNames) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MissedNames) GetNames() []*MissedNames_Name {
@@ -5281,7 +5366,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5378,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5391,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -5357,7 +5442,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5369,7 +5454,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5382,7 +5467,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -5433,7 +5518,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5445,7 +5530,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5458,7 +5543,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -5509,7 +5594,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5521,7 +5606,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5534,7 +5619,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -5586,7 +5671,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5598,7 +5683,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5611,7 +5696,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -5659,7 +5744,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +5756,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +5769,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -5711,7 +5796,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5808,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5821,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -5771,7 +5856,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +5868,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +5881,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -5869,7 +5954,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +5966,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +5979,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -5952,7 +6037,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6049,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6062,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -6025,7 +6110,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6122,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6135,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -6077,7 +6162,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6089,7 +6174,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6102,7 +6187,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -6131,7 +6216,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6228,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6241,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -6197,7 +6282,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6209,7 +6294,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6222,7 +6307,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -6250,7 +6335,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6262,7 +6347,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6275,7 +6360,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -6309,7 +6394,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6406,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6419,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -6364,7 +6449,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6376,7 +6461,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6389,7 +6474,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -6437,7 +6522,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6449,7 +6534,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6462,7 +6547,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -6490,7 +6575,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6502,7 +6587,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6515,7 +6600,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -6548,7 +6633,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6560,7 +6645,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6573,7 +6658,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -6594,7 +6679,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6606,7 +6691,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6619,7 +6704,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -6651,7 +6736,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6663,7 +6748,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6676,7 +6761,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 type GetLockRequest struct {
@@ -6690,7 +6775,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6787,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6800,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -6750,7 +6835,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6847,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6860,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -6809,7 +6894,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6821,7 +6906,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6834,7 +6919,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -6863,7 +6948,7 @@ type StatFSReply struct {
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6875,7 +6960,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6888,7 +6973,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -6934,7 +7019,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6946,7 +7031,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6959,7 +7044,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Server) GetId() uint64 {
@@ -7028,7 +7113,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7040,7 +7125,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7053,7 +7138,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -7122,7 +7207,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7134,7 +7219,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7147,7 +7232,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -7174,7 +7259,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7186,7 +7271,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7199,7 +7284,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HelloRequest) GetWrongClock() bool {
@@ -7236,7 +7321,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7248,7 +7333,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7261,7 +7346,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -7360,7 +7445,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7372,7 +7457,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7385,7 +7470,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -7428,7 +7513,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7440,7 +7525,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7453,7 +7538,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -7498,7 +7583,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7595,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7608,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -7578,7 +7663,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7590,7 +7675,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7603,7 +7688,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -7631,7 +7716,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7643,7 +7728,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7656,7 +7741,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -7691,7 +7776,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7703,7 +7788,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7716,7 +7801,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -7750,7 +7835,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +7847,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +7860,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -7804,7 +7889,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7816,7 +7901,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7829,7 +7914,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -7871,7 +7956,7 @@ type GroupDigest struct {
 
 func (x *GroupDigest) Reset() {
 	*x = GroupDigest{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7883,7 +7968,7 @@ func (x *GroupDigest) String() string {
 func (*GroupDigest) ProtoMessage() {}
 
 func (x *GroupDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7896,7 +7981,7 @@ func (x *GroupDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDigest.ProtoReflect.Descriptor instead.
 func (*GroupDigest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GroupDigest) GetGroup() uint32 {
@@ -7927,7 +8012,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7939,7 +8024,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7952,7 +8037,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -8008,7 +8093,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8105,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8118,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -8067,7 +8152,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8079,7 +8164,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8092,7 +8177,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -8119,7 +8204,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8131,7 +8216,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8144,7 +8229,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -8176,7 +8261,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8273,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8286,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -8266,7 +8351,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8278,7 +8363,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8291,7 +8376,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -8333,7 +8418,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8345,7 +8430,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8358,7 +8443,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -8392,7 +8477,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8404,7 +8489,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8417,7 +8502,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -8448,7 +8533,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8460,7 +8545,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8473,7 +8558,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -8526,7 +8611,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8538,7 +8623,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8551,7 +8636,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_proto_rawDescGZIP(), []int{113}
 }
 
 type LeaveRequest struct {
@@ -8564,7 +8649,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8576,7 +8661,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8589,7 +8674,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -8614,7 +8699,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8626,7 +8711,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8639,7 +8724,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_proto_rawDescGZIP(), []int{115}
 }
 
 type ConfirmRequest struct {
@@ -8652,7 +8737,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8664,7 +8749,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8677,7 +8762,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -8703,7 +8788,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8715,7 +8800,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8728,7 +8813,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -8750,7 +8835,7 @@ type Activity_Row struct {
 
 func (x *Activity_Row) Reset() {
 	*x = Activity_Row{}
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8762,7 +8847,7 @@ func (x *Activity_Row) String() string {
 func (*Activity_Row) ProtoMessage() {}
 
 func (x *Activity_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8827,7 +8912,7 @@ type Activity_Operation struct {
 
 func (x *Activity_Operation) Reset() {
 	*x = Activity_Operation{}
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8839,7 +8924,7 @@ func (x *Activity_Operation) String() string {
 func (*Activity_Operation) ProtoMessage() {}
 
 func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8956,7 +9041,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8968,7 +9053,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8981,7 +9066,7 @@ func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
 func (*MissedNames_Name) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62, 0}
+	return file_meta_proto_rawDescGZIP(), []int{63, 0}
 }
 
 func (x *MissedNames_Name) GetName() []byte {
@@ -9008,7 +9093,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[121]
+	mi := &file_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9105,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[121]
+	mi := &file_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9118,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109, 0}
+	return file_meta_proto_rawDescGZIP(), []int{110, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -9061,7 +9146,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9158,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9171,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109, 1}
+	return file_meta_proto_rawDescGZIP(), []int{110, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -9121,7 +9206,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9133,7 +9218,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9146,7 +9231,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109, 2}
+	return file_meta_proto_rawDescGZIP(), []int{110, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -9453,7 +9538,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x06leases\x18\x03 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12\x16\n" +
 	"\x06opened\x18\x04 \x03(\x04R\x06opened\x12!\n" +
 	"\fqueued_nanos\x18\x05 \x01(\x03R\vqueuedNanos\x12\x14\n" +
-	"\x05share\x18\x06 \x01(\rR\x05share\"\xb9\a\n" +
+	"\x05share\x18\x06 \x01(\rR\x05share\"\xeb\a\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12%\n" +
 	"\x04cred\x18\x02 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12%\n" +
@@ -9477,8 +9562,15 @@ const file_meta_proto_rawDesc = "" +
 	"\n" +
 	"copy_range\x18\x12 \x01(\v2\x16.dfs.meta.v1.CopyRangeH\x00R\tcopyRange\x12-\n" +
 	"\x06access\x18\x13 \x01(\v2\x13.dfs.meta.v1.AccessH\x00R\x06access\x12\x16\n" +
-	"\x06wanted\x18\x14 \x03(\x04R\x06wantedB\x04\n" +
-	"\x02op\"\xb5\x02\n" +
+	"\x06wanted\x18\x14 \x03(\x04R\x06wanted\x120\n" +
+	"\bpremises\x18\x15 \x03(\v2\x14.dfs.meta.v1.PremiseR\bpremisesB\x04\n" +
+	"\x02op\"k\n" +
+	"\aPremise\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x04 \x01(\rR\x03gid\x12\x16\n" +
+	"\x06owners\x18\x05 \x03(\rR\x06owners\"\xb5\x02\n" +
 	"\rMutationReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x18\n" +
@@ -9988,7 +10080,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
@@ -10031,92 +10123,93 @@ var file_meta_proto_goTypes = []any{
 	(*MutateRequest)(nil),          // 38: dfs.meta.v1.MutateRequest
 	(*MutateReply)(nil),            // 39: dfs.meta.v1.MutateReply
 	(*Mutation)(nil),               // 40: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),          // 41: dfs.meta.v1.MutationReply
-	(*Create)(nil),                 // 42: dfs.meta.v1.Create
-	(*Link)(nil),                   // 43: dfs.meta.v1.Link
-	(*Unlink)(nil),                 // 44: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                  // 45: dfs.meta.v1.Rmdir
-	(*Rename)(nil),                 // 46: dfs.meta.v1.Rename
-	(*SetAttr)(nil),                // 47: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),               // 48: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),            // 49: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),                 // 50: dfs.meta.v1.Commit
-	(*FileCommit)(nil),             // 51: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),            // 52: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                   // 53: dfs.meta.v1.Lock
-	(*SetLock)(nil),                // 54: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),               // 55: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),              // 56: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),              // 57: dfs.meta.v1.CopyRange
-	(*Access)(nil),                 // 58: dfs.meta.v1.Access
-	(*SetPolicy)(nil),              // 59: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),               // 60: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),          // 61: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),            // 62: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),         // 63: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),           // 64: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),            // 65: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),            // 66: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),              // 67: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),         // 68: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),           // 69: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),            // 70: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),              // 71: dfs.meta.v1.NearReply
-	(*NearFile)(nil),               // 72: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),         // 73: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),           // 74: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),               // 75: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),        // 76: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),          // 77: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),        // 78: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),          // 79: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),       // 80: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),         // 81: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),             // 82: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),               // 83: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),        // 84: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),          // 85: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),     // 86: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),       // 87: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),         // 88: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),           // 89: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),          // 90: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),            // 91: dfs.meta.v1.StatFSReply
-	(*Server)(nil),                 // 92: dfs.meta.v1.Server
-	(*ClusterMap)(nil),             // 93: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),                 // 94: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),           // 95: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),             // 96: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),            // 97: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),              // 98: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),      // 99: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),        // 100: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),        // 101: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),    // 102: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),      // 103: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),    // 104: dfs.meta.v1.ReportChunksRequest
-	(*GroupDigest)(nil),            // 105: dfs.meta.v1.GroupDigest
-	(*ReportChunksReply)(nil),      // 106: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 107: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 108: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 109: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 110: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 111: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 112: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 113: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 114: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 115: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 116: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 117: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 118: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 119: dfs.meta.v1.ConfirmReply
-	(*Activity_Row)(nil),           // 120: dfs.meta.v1.Activity.Row
-	(*Activity_Operation)(nil),     // 121: dfs.meta.v1.Activity.Operation
-	(*MissedNames_Name)(nil),       // 122: dfs.meta.v1.MissedNames.Name
-	nil,                            // 123: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 124: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 125: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 126: dfs.meta.v1.RepairsReply.Reclaim
+	(*Premise)(nil),                // 41: dfs.meta.v1.Premise
+	(*MutationReply)(nil),          // 42: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 43: dfs.meta.v1.Create
+	(*Link)(nil),                   // 44: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 45: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 46: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 47: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 48: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 49: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 50: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 51: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 52: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),            // 53: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 54: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 55: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 56: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 57: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 58: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 59: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 60: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 61: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 62: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 63: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 64: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 65: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 66: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 67: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 68: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 69: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 70: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 71: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 72: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 73: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 74: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 75: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 76: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 77: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 78: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 79: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 80: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 81: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 82: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 83: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 84: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 85: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 86: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 87: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 88: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 89: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 90: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 91: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 92: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 93: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 94: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 95: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 96: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 97: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 98: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 99: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 100: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 101: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 102: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 103: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 104: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 105: dfs.meta.v1.ReportChunksRequest
+	(*GroupDigest)(nil),            // 106: dfs.meta.v1.GroupDigest
+	(*ReportChunksReply)(nil),      // 107: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 108: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 109: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 110: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 111: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 112: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 113: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 114: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 115: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 116: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 117: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 118: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 119: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 120: dfs.meta.v1.ConfirmReply
+	(*Activity_Row)(nil),           // 121: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 122: dfs.meta.v1.Activity.Operation
+	(*MissedNames_Name)(nil),       // 123: dfs.meta.v1.MissedNames.Name
+	nil,                            // 124: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 125: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 126: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 127: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -10137,175 +10230,176 @@ var file_meta_proto_depIdxs = []int32{
 	30,  // 15: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
 	9,   // 16: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
 	3,   // 17: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	120, // 18: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
-	121, // 19: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	121, // 18: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	122, // 19: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
 	36,  // 20: dfs.meta.v1.CloseSessionRequest.locks:type_name -> dfs.meta.v1.LockMove
 	35,  // 21: dfs.meta.v1.CloseSessionRequest.reclaim:type_name -> dfs.meta.v1.Reclaim
 	9,   // 22: dfs.meta.v1.CloseSessionReply.leases:type_name -> dfs.meta.v1.Lease
 	40,  // 23: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	41,  // 24: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	42,  // 24: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
 	9,   // 25: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
 	5,   // 26: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
 	3,   // 27: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	42,  // 28: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	43,  // 29: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	44,  // 30: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	45,  // 31: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	46,  // 32: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	47,  // 33: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	48,  // 34: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	49,  // 35: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	50,  // 36: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	59,  // 37: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	60,  // 38: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	54,  // 39: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	55,  // 40: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	56,  // 41: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	57,  // 42: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	58,  // 43: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	4,   // 44: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 45: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 46: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	3,   // 47: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	3,   // 48: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	51,  // 49: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	52,  // 50: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	6,   // 51: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 52: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	3,   // 53: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	6,   // 54: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	53,  // 55: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	53,  // 56: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	3,   // 57: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	5,   // 58: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 59: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 60: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	6,   // 61: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 62: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
-	4,   // 63: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	65,  // 64: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	9,   // 65: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	122, // 66: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	72,  // 67: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	5,   // 68: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 69: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 70: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 71: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 72: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 73: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 74: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	72,  // 75: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	9,   // 76: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 77: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 78: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 79: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	75,  // 80: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	4,   // 81: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 82: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 83: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 84: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 85: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 86: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	53,  // 87: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	53,  // 88: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	53,  // 89: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	92,  // 90: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	94,  // 91: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	123, // 92: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	92,  // 93: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	105, // 94: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	107, // 95: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	111, // 96: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	125, // 97: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	126, // 98: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 99: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 100: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 101: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	107, // 102: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	124, // 103: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	124, // 104: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	107, // 105: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 106: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 107: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 108: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	38,  // 109: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 110: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 111: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 112: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	61,  // 113: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	63,  // 114: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	66,  // 115: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	68,  // 116: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	70,  // 117: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	73,  // 118: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	76,  // 119: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	78,  // 120: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	80,  // 121: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	90,  // 122: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	84,  // 123: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	86,  // 124: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	88,  // 125: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	82,  // 126: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 127: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 128: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 129: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 130: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	95,  // 131: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	97,  // 132: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	99,  // 133: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	101, // 134: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	102, // 135: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	104, // 136: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	108, // 137: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	110, // 138: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 139: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	116, // 140: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	118, // 141: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	113, // 142: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	114, // 143: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 144: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 145: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	37,  // 146: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	39,  // 147: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 148: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 149: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	64,  // 150: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	62,  // 151: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	64,  // 152: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	67,  // 153: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	69,  // 154: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	71,  // 155: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	74,  // 156: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	77,  // 157: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	79,  // 158: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	81,  // 159: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	91,  // 160: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	85,  // 161: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	87,  // 162: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	89,  // 163: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	83,  // 164: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 165: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 166: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 167: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 168: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	96,  // 169: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	98,  // 170: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	100, // 171: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	93,  // 172: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	103, // 173: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	106, // 174: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	109, // 175: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	112, // 176: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 177: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	117, // 178: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	119, // 179: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	115, // 180: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	115, // 181: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	144, // [144:182] is the sub-list for method output_type
-	106, // [106:144] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	43,  // 28: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	44,  // 29: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	45,  // 30: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	46,  // 31: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	47,  // 32: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	48,  // 33: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	49,  // 34: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	50,  // 35: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	51,  // 36: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	60,  // 37: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	61,  // 38: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	55,  // 39: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	56,  // 40: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	57,  // 41: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	58,  // 42: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	59,  // 43: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	41,  // 44: dfs.meta.v1.Mutation.premises:type_name -> dfs.meta.v1.Premise
+	4,   // 45: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 46: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 47: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 48: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 49: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	52,  // 50: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	53,  // 51: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 52: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 53: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 54: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 55: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	54,  // 56: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 57: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 58: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 59: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 60: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 61: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 62: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 63: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 64: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	66,  // 65: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 66: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	123, // 67: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	73,  // 68: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 69: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 70: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 71: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 72: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 73: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 74: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 75: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	73,  // 76: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 77: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 78: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 79: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 80: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	76,  // 81: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 82: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 83: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 84: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 85: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 86: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 87: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	54,  // 88: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 89: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 90: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	93,  // 91: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	95,  // 92: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	124, // 93: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	93,  // 94: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	106, // 95: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	108, // 96: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	112, // 97: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	126, // 98: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	127, // 99: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 100: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 101: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 102: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	108, // 103: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	125, // 104: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	125, // 105: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	108, // 106: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 107: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 108: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 109: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	38,  // 110: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 111: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 112: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 113: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	62,  // 114: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	64,  // 115: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	67,  // 116: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	69,  // 117: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	71,  // 118: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	74,  // 119: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	77,  // 120: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	79,  // 121: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	81,  // 122: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	91,  // 123: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	85,  // 124: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	87,  // 125: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	89,  // 126: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	83,  // 127: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 128: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 129: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 130: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 131: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	96,  // 132: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	98,  // 133: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	100, // 134: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	102, // 135: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	103, // 136: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	105, // 137: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	109, // 138: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	111, // 139: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 140: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	117, // 141: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	119, // 142: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	114, // 143: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	115, // 144: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 145: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 146: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	37,  // 147: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	39,  // 148: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 149: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 150: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	65,  // 151: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	63,  // 152: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	65,  // 153: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	68,  // 154: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	70,  // 155: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	72,  // 156: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	75,  // 157: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	78,  // 158: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	80,  // 159: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	82,  // 160: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	92,  // 161: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	86,  // 162: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	88,  // 163: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	90,  // 164: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	84,  // 165: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 166: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 167: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 168: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 169: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	97,  // 170: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	99,  // 171: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	101, // 172: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	94,  // 173: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	104, // 174: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	107, // 175: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	110, // 176: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	113, // 177: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 178: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	118, // 179: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	120, // 180: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	116, // 181: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	116, // 182: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	145, // [145:183] is the sub-list for method output_type
+	107, // [107:145] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -10331,17 +10425,17 @@ func file_meta_proto_init() {
 		(*Mutation_CopyRange)(nil),
 		(*Mutation_Access)(nil),
 	}
-	file_meta_proto_msgTypes[44].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[92].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[117].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[45].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[93].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[118].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[119].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   124,
+			NumMessages:   125,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

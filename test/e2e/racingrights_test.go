@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -26,14 +27,17 @@ func TestRacingCallsKeepToTheRights(t *testing.T) {
 		}
 		dir, err := os.Open(filepath.Join(there, name))
 		must(t, err)
-		fd := int(dir.Fd())
+		fd, as := int(dir.Fd()), asStranger
+		if i >= 10 {
+			as = asCapableStranger
+		}
 		race := func(strangers, roots func() error) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
 			lead := time.Duration(i%10-4) * 200 * time.Microsecond
 			wg.Go(func() {
 				time.Sleep(-lead)
-				if err := asStranger(strangers); err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, unix.EINTR) {
+				if err := as(strangers); err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, unix.EINTR) {
 					t.Errorf("the stranger gets %v", err)
 				}
 			})
@@ -53,4 +57,20 @@ func TestRacingCallsKeepToTheRights(t *testing.T) {
 		}
 		must(t, dir.Close())
 	}
+}
+
+// asCapableStranger is asStranger with CAP_DAC_OVERRIDE, which lets it into all folders, and makes it the owner of nothing.
+func asCapableStranger(fn func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
+		kept := [2]unix.CapUserData{{Effective: 1 << unix.CAP_DAC_OVERRIDE, Permitted: 1 << unix.CAP_DAC_OVERRIDE}}
+		err := errors.Join(unix.Setfsgid(stranger), unix.Setfsuid(stranger), unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &kept[0]))
+		if err != nil {
+			done <- fmt.Errorf("cannot become the stranger: %s", err.Error())
+			return
+		}
+		done <- fn()
+	}()
+	return <-done
 }

@@ -57,7 +57,7 @@ var table = []row{
 	{"meta/retention", ""},
 	{"meta", ". internal/era meta/row meta/trail meta/leftout meta/retention object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
-	{"meta/replica", ". object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
+	{"meta/replica", ". internal/access object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/guard", "."},
 	{"meta/superseded", ". meta/group rpc proto/chunkpb internal/wait"},
 	{"meta/group", ". placement meta meta/guard meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},

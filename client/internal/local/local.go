@@ -73,7 +73,7 @@ func After(at dfs.Time, nodes ...*lease.Entry) bool {
 
 // Admits reports whether the kernel's check still holds. The client may have waited for the lease since.
 func Admits(ctx context.Context, n *lease.Entry, victim *dfs.Attr) bool {
-	return access.AdmissionOf(ctx).Holds(&n.Attr, victim)
+	return access.PremisesOf(ctx).Hold(&n.Attr, victim)
 }
 
 // Create is Create in memory. ungranted says that only a grant for the account of attr is missing.

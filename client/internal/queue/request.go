@@ -46,7 +46,7 @@ func (q *Queue) Request(ctx context.Context, inos []dfs.Ino, build func(ctx cont
 				q.leases.EndParts(nil, inos...)
 			}
 			if lease.NamesOf(m) != nil || m.GetSetAttr() != nil || m.GetSetXattr() != nil || m.GetRemoveXattr() != nil {
-				m.Cred = rpc.CredToProto(access.AdmissionOf(ctx).ForLeader(rpc.CredFromProto(m.Cred)))
+				m.Premises = premisesOf(ctx)
 			}
 			var reply *metapb.MutateReply
 			reply, alone, err = q.MutateAlone(ctx, s, m, append(q.on.AlsoWants(m), inos...), losses)
@@ -66,6 +66,13 @@ func (q *Queue) Request(ctx context.Context, inos []dfs.Ino, build func(ctx cont
 			return nil, 0, session.ErrUnknown
 		}
 	}
+}
+
+func premisesOf(ctx context.Context) (out []*metapb.Premise) {
+	for _, p := range access.PremisesOf(ctx) {
+		out = append(out, &metapb.Premise{Ino: uint64(p.Ino), Mode: p.Mode, Uid: p.UID, Gid: p.GID, Owners: p.Owners})
+	}
+	return out
 }
 
 // MutateAlone sends one change after all queued ones, because it may depend on them. Until the

@@ -3,10 +3,7 @@ package caller
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strconv"
-
-	"golang.org/x/sys/unix"
 
 	"dfs"
 	"dfs/internal/procfs"
@@ -23,6 +20,9 @@ func (c *Finder) Candidates(thread, uid uint32, inode *dfs.Attr, capabilities ui
 	v := c.viewOf(thread, own.UID)
 	if effective(status)&capabilities != 0 && (len(v.maps) > 0 || hasUser(thread, inode.UID)) {
 		return []dfs.Cred{{}}
+	}
+	if v.idmapped && len(v.maps) == 0 && uid != own.UID {
+		return nil
 	}
 	if v.plain && (uid == NoID || uid == own.UID) {
 		users = append(users, own)
@@ -52,26 +52,3 @@ func hasUser(thread, uid uint32) bool {
 	}
 	return sharesUsers(thread) // its table is then that of the namespace above
 }
-
-// Plain returns the one ordinary user that a thread acts as. It reports false if that is in doubt, or if the thread has
-// capabilities for the files of all those owners. uid is that of the request.
-func (c *Finder) Plain(thread, uid uint32, owners []uint32) (dfs.Cred, bool) {
-	status, err := procfs.Read(thread, "status")
-	user, ok := callerIn(status)
-	if err != nil || !ok || user.UID == 0 || !procfs.HasProgram(status) {
-		return Nobody, false
-	}
-	v := c.viewOf(thread, user.UID)
-	if effective(status)&overFiles != 0 && (v.idmapped || !slices.ContainsFunc(owners, func(owner uint32) bool { return !hasUser(thread, owner) })) {
-		return Nobody, false
-	}
-	if v.idmapped {
-		if ok = !v.plain && len(v.maps) == 1; ok {
-			user, ok = through(user, v.maps[0])
-		}
-	}
-	return user, ok && user.UID != 0 && (uid == NoID || uid == user.UID)
-}
-
-// overFiles is the capabilities that matter for a change of names or attributes.
-const overFiles = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER | 1<<unix.CAP_FSETID | 1<<unix.CAP_MKNOD
