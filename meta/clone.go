@@ -77,7 +77,7 @@ func (o *BeginClone) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	counters, err := tx.v.CountersRow()
-	if err != nil || counters.NextIno+uint64(o.Total.Files) > inodesEnd {
+	if err != nil || counters.NextIno+uint64(o.Total.Files) > InodesEnd {
 		return Reply{}, orVerdict(err, dfs.ENOSPC)
 	}
 	SettleClone(j, dir)
@@ -326,7 +326,7 @@ func (c *cloner) copyNamed() error {
 	var small []*copied
 	sorted := append([]*clonedName(nil), c.names...)
 	err := EachOf(c.old.Rows.Scan, row.KindInode, sorted, func(n *clonedName) uint64 { return uint64(n.Ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
-		from, err := c.old.named(same[0].Ino, row)
+		from, err := c.old.Named(same[0].Ino, row)
 		for _, n := range same {
 			n.from = from
 		}

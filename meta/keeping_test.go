@@ -15,6 +15,7 @@ import (
 	. "dfs/meta"
 	"dfs/meta/purge"
 	"dfs/meta/query"
+	"dfs/meta/renew"
 	"dfs/meta/row"
 )
 
@@ -563,7 +564,7 @@ func TestTrashHasEachVersionOfAName(t *testing.T) {
 func TestRestoredBackupSkipsNumbersOfSnapshotsAndRaisesNoLevel(t *testing.T) {
 	b := newBench(t)
 	first := b.own(&PutSnapshot{Name: "a"}).Token
-	if err := Restored(b.table, b.time(), b.time(), "v"); err != nil {
+	if err := renew.Restored(b.table, b.time(), b.time(), "v"); err != nil {
 		t.Fatal(err)
 	}
 	b.memo = Memo{}

@@ -181,7 +181,7 @@ func (k *Keys) Describe(keys []ListedKey) error {
 		}
 	}
 	return EachOf(k.v.Rows.Scan, row.KindInode, objects, func(x *ListedKey) uint64 { return uint64(x.Ino) }, func(same []*ListedKey, _, row []byte) (bool, error) {
-		in, err := k.v.named(same[0].Ino, row)
+		in, err := k.v.Named(same[0].Ino, row)
 		if in == nil {
 			return true, err
 		}

@@ -24,13 +24,14 @@ type Memo struct {
 	split      dfs.ChunkID // see View.splitCounted
 }
 
-func (v View) features() (row.Features, error) {
+// Features returns the rules in use, and the last number of a snapshot.
+func (v View) Features() (row.Features, error) {
 	return readRow(v, row.Key0(row.KindFeatures), row.DecodeFeatures)
 }
 
 // Rules returns what the cluster has begun to use.
 func (v View) Rules() (dfs.Rules, error) {
-	f, err := v.features()
+	f, err := v.Features()
 	return f.Rules, err
 }
 
@@ -52,7 +53,7 @@ func (m *Memo) Load(v View) (err error) {
 	if m.split, err = v.SplitCounted(); err != nil {
 		return err
 	}
-	if m.Features, err = v.features(); err != nil || m.Rules == 0 {
+	if m.Features, err = v.Features(); err != nil || m.Rules == 0 {
 		m.loaded = err == nil
 		return err
 	}

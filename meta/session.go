@@ -10,8 +10,8 @@ import (
 // rangesMax is how many ranges of each sort a session keeps. It may no longer use the rest of older ones.
 const rangesMax = 16
 
-// inodesEnd bounds inode numbers: the high 16 bits name snapshots and hidden folders.
-const inodesEnd = 1 << 48
+// InodesEnd bounds inode numbers: the high 16 bits name snapshots and hidden folders.
+const InodesEnd = 1 << 48
 
 func (o *GrantIDs) apply(tx *tx) (Reply, error) {
 	if err := tx.needSession(); err != nil {
@@ -33,7 +33,7 @@ func (tx *tx) grant(t *row.Tally, inodes, chunks uint64) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if c.NextIno+inodes > inodesEnd || c.NextChunk+chunks > 1<<dfs.ChunkSeqBits {
+	if c.NextIno+inodes > InodesEnd || c.NextChunk+chunks > 1<<dfs.ChunkSeqBits {
 		return Reply{}, dfs.ENOSPC
 	}
 	var rep Reply

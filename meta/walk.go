@@ -16,10 +16,8 @@ type scanner func(lo, hi []byte, fn func(k, row []byte) (bool, error)) error
 
 // Bounds of reading many inodes.
 const (
-	gapMax     = 64      // between two numbers of one scan
-	passMax    = 32      // rows of other numbers in a row, before a search is quicker
-	walkNames  = 1 << 17 // that a walk sorts at once
-	walkFolder = 1 << 12 // folders whose names it reads at once
+	gapMax  = 64 // between two numbers of one scan
+	passMax = 32 // rows of other numbers in a row, before a search is quicker
 )
 
 // EachOf calls fn for the rows of a kind that belong to items, until it returns false or an error. It sorts the items by
@@ -57,8 +55,8 @@ func EachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, 
 	return nil
 }
 
-// named decodes the row of an inode that an entry leads to. It returns nil if the snapshot lacks the inode.
-func (v View) named(ino dfs.Ino, stored []byte) (*row.Inode, error) {
+// Named decodes the row of an inode that an entry leads to. It returns nil if the snapshot lacks the inode.
+func (v View) Named(ino dfs.Ino, stored []byte) (*row.Inode, error) {
 	in, err := row.DecodeInode(ino, stored)
 	if err != nil || in.Nlink == 0 {
 		return nil, err
@@ -67,85 +65,4 @@ func (v View) named(ino dfs.Ino, stored []byte) (*row.Inode, error) {
 		return nil, err
 	}
 	return in, nil
-}
-
-// Walked is a folder of a walk.
-type Walked struct {
-	*row.Inode
-	Up   *Walked // nil: it is the top
-	Name string
-
-	Line     int    // for Usage
-	Depth    uint32 // likewise
-	Writable bool   // likewise
-}
-
-// Path returns the path of a name in the folder, from the top.
-func (w *Walked) Path(name string) string {
-	for ; w != nil && w.Up != nil && len(name) < dfs.PathMax; w = w.Up {
-		name = w.Name + "/" + name
-	}
-	return name
-}
-
-// WalkTree calls visit for each name below a folder, in no order. visit returns the folders to enter, and else nil.
-func (v View) WalkTree(top *Walked, visit func(dir *Walked, name string, in *row.Inode) (*Walked, error)) error {
-	type found struct {
-		ino  dfs.Ino
-		dir  *Walked
-		name string
-	}
-	todo := []*Walked{top}
-	var names []found
-	readInodes := func() error {
-		err := EachOf(v.Rows.Scan, row.KindInode, names, func(f found) uint64 { return uint64(f.ino) }, func(same []found, _, row []byte) (bool, error) {
-			in, err := v.named(same[0].ino, row)
-			for i := 0; i < len(same) && err == nil && in != nil; i++ {
-				var dir *Walked
-				if dir, err = visit(same[i].dir, same[i].name, in); dir != nil {
-					todo = append(todo, dir)
-				}
-			}
-			return true, err
-		})
-		names = names[:0]
-		return err
-	}
-	for len(todo) > 0 {
-		rest := max(len(todo)-walkFolder, 0)
-		dirs := slices.Clone(todo[rest:])
-		todo = todo[:rest]
-		entries := uint64(0)
-		for _, dir := range dirs {
-			entries += dir.Size
-		}
-		names = slices.Grow(names, int(min(entries, walkNames))) // to grow it name by name would cost a fifth of the walk
-		err := EachOf(v.Rows.Scan, row.KindDentry, dirs, func(w *Walked) uint64 { return uint64(w.Ino) }, func(dir []*Walked, _, stored []byte) (bool, error) {
-			list, err := row.DecodeDentries(stored)
-			for _, e := range list {
-				names = append(names, found{e.Ino, dir[0], e.Name})
-			}
-			if err == nil && len(names) >= walkNames {
-				err = readInodes()
-			}
-			return true, err
-		})
-		if err = cmp.Or(err, readInodes()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// FirstNames tells the first name of an inode from its further ones.
-type FirstNames map[dfs.Ino]bool
-
-// First reports whether the walk meets an inode for the first time.
-func (seen FirstNames) First(in *row.Inode) bool {
-	if in.IsDir() || in.Nlink == 1 {
-		return true
-	}
-	was := seen[in.Ino]
-	seen[in.Ino] = true
-	return !was
 }

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/meta"
+	"dfs/meta/renew"
 	"dfs/meta/replica"
 )
 
@@ -41,7 +42,7 @@ func renumber(fs disk.FS, dir string, id dfs.NodeID, count CountRestores) (err e
 	if err != nil {
 		return err
 	}
-	jumps, err := meta.CatchUp(node.Rows(), count(m)+1)
+	jumps, err := renew.CatchUp(node.Rows(), count(m)+1)
 	if err != nil || jumps == 0 {
 		return err
 	}

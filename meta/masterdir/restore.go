@@ -22,6 +22,7 @@ import (
 	"dfs/meta/backup"
 	"dfs/meta/certs"
 	"dfs/meta/query"
+	"dfs/meta/renew"
 	"dfs/meta/replica"
 	"dfs/meta/store"
 )
@@ -255,12 +256,12 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	}
 	batch := rows.Batch()
 	at := time.Now()
-	jumps, err := meta.CatchUp(batch, o.Restores)
+	jumps, err := renew.CatchUp(batch, o.Restores)
 	if err == nil {
 		err = c.shutOut(batch, at)
 	}
 	if err == nil {
-		err = meta.Restored(batch, dfs.TimeOf(at), dfs.TimeOf(at.Add(o.Keep)), o.Version)
+		err = renew.Restored(batch, dfs.TimeOf(at), dfs.TimeOf(at.Add(o.Keep)), o.Version)
 	}
 	if err == nil {
 		err = c.restoreAuthority(batch, o, dfs.TimeOf(at))

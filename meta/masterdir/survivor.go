@@ -14,6 +14,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/meta"
 	"dfs/meta/certs"
+	"dfs/meta/renew"
 	"dfs/meta/replica"
 )
 
@@ -122,7 +123,7 @@ func (s *Survivor) Recover(keep time.Duration, version string) (saved string, er
 	}
 	ops, err := s.shutOut(now)
 	if err == nil {
-		err = meta.Renewed(s.node.Rows(), dfs.TimeOf(now), dfs.TimeOf(now.Add(keep)), version, ops)
+		err = renew.Recovered(s.node.Rows(), dfs.TimeOf(now), dfs.TimeOf(now.Add(keep)), version, ops)
 	}
 	if err == nil {
 		err = disk.WriteFile(s.fs, filepath.Join(s.dir, RestoredFile), nil) // for PrepareFirstStart

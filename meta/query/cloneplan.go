@@ -34,9 +34,9 @@ func PlanClone(v meta.View, job meta.TreeJob, snapshot uint64, stop func() error
 		}
 		meta.SettleClone(j, dir)
 	}
-	accounts, areas, seen := map[dfs.Account]dfs.Use{}, map[dfs.Ino]bool{}, meta.FirstNames{}
+	accounts, areas, seen := map[dfs.Account]dfs.Use{}, map[dfs.Ino]bool{}, FirstNames{}
 	var entries uint64 // as the folders count them
-	visit := func(dir *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
+	visit := func(dir *Walked, name string, in *row.Inode) (*Walked, error) {
 		if err := cmp.Or(old.Visible(in), old.MayCopy(in, &j.Cred)); err != nil {
 			return nil, fmt.Errorf("%.400q in the source: %w", dir.Path(name), err)
 		}
@@ -54,11 +54,11 @@ func PlanClone(v meta.View, job meta.TreeJob, snapshot uint64, stop func() error
 			return nil, nil
 		}
 		entries += in.Size
-		return &meta.Walked{Inode: in, Up: dir, Name: name}, stop()
+		return &Walked{Inode: in, Up: dir, Name: name}, stop()
 	}
 	dir, err := visit(nil, ".", top)
 	if err == nil && dir != nil {
-		err = old.WalkTree(dir, visit)
+		err = walkTree(old, dir, visit)
 	}
 	if err == nil && entries != plan.Names {
 		err = explainMissing(old, j, dir, entries-plan.Names)

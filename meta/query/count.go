@@ -57,9 +57,9 @@ func StraysOf(v meta.View, folder dfs.Ino, stop func() error) (Linked, error) {
 		return Linked{}, err
 	}
 	var strays leftout.Names
-	err = v.WalkTree(&meta.Walked{Inode: top}, func(dir *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
+	err = walkTree(v, &Walked{Inode: top}, func(dir *Walked, name string, in *row.Inode) (*Walked, error) {
 		if in.IsDir() && in.Ino != folder {
-			return &meta.Walked{Inode: in, Up: dir, Name: name}, stop()
+			return &Walked{Inode: in, Up: dir, Name: name}, stop()
 		}
 		if in.IsDir() || in.Area == dir.Area {
 			return nil, nil

@@ -22,9 +22,9 @@ func EachCrossing(v meta.View, stop func() error, fn func(ofName, ofFile dfs.Ino
 	if err != nil {
 		return err
 	}
-	return v.WalkTree(&meta.Walked{Inode: top}, func(dir *meta.Walked, _ string, in *row.Inode) (*meta.Walked, error) {
+	return walkTree(v, &Walked{Inode: top}, func(dir *Walked, _ string, in *row.Inode) (*Walked, error) {
 		if in.IsDir() {
-			return &meta.Walked{Inode: in}, stop()
+			return &Walked{Inode: in}, stop()
 		} else if in.Area == dir.Area {
 			return nil, nil
 		}

@@ -40,7 +40,7 @@ type summing struct {
 	v     meta.View
 	cred  *dfs.Cred
 	depth uint32
-	seen  meta.FirstNames
+	seen  FirstNames
 	past  *pastSum // nil: there is no history
 	stop  func() error
 }
@@ -54,7 +54,7 @@ func UsageOf(v meta.View, cred dfs.Cred, top dfs.Ino, depth uint32, stop func() 
 	if err != nil {
 		return nil, err
 	}
-	s := &summing{v: rows, cred: &cred, depth: depth, seen: meta.FirstNames{}, stop: stop}
+	s := &summing{v: rows, cred: &cred, depth: depth, seen: FirstNames{}, stop: stop}
 	s.Lines = []UsageLine{{}}
 	if rules, err := v.Rules(); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func UsageOf(v meta.View, cred dfs.Cred, top dfs.Ino, depth uint32, stop func() 
 	case s.Closed > 0:
 		err = dfs.EACCES
 	case err == nil && dir != nil:
-		err = rows.WalkTree(dir, s.visit)
+		err = walkTree(rows, dir, s.visit)
 	}
 	if err == nil && s.past != nil {
 		err = s.past.sum()
@@ -98,7 +98,7 @@ func nestedHistory(v meta.View, area dfs.Ino) (*uint64, error) {
 }
 
 // visit counts an inode. dir is nil for the top.
-func (s *summing) visit(dir *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
+func (s *summing) visit(dir *Walked, name string, in *row.Inode) (*Walked, error) {
 	line, depth := 0, uint32(0)
 	if dir != nil {
 		line, depth = dir.Line, dir.Depth+1
@@ -127,7 +127,7 @@ func (s *summing) visit(dir *meta.Walked, name string, in *row.Inode) (*meta.Wal
 		return nil, meta.FailureOf(err)
 	}
 	denied := s.v.May(in, s.cred, meta.MayWrite)
-	return &meta.Walked{Inode: in, Up: dir, Name: name, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
+	return &Walked{Inode: in, Up: dir, Name: name, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
 }
 
 // pastAtOnce is how many inodes a pastSum collects. The walk brings them in order, so more would save no search.

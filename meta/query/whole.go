@@ -32,9 +32,9 @@ func eachAbsent(v meta.View, dir dfs.Ino, fn func(e row.Dentry, purged bool) err
 
 // explainMissing names the entries that the folders of a clone's source count, and that the walk has not met. A purged file
 // is no part of a snapshot that the user has named, but the present has it.
-func explainMissing(v meta.View, j *meta.TreeJob, top *meta.Walked, missing uint64) error {
+func explainMissing(v meta.View, j *meta.TreeJob, top *Walked, missing uint64) error {
 	var lacks leftout.Names
-	search := func(dir *meta.Walked) error {
+	search := func(dir *Walked) error {
 		return eachAbsent(v, dir.Ino, func(e row.Dentry, purged bool) error {
 			if missing--; !purged || !j.Source.IsHidden() {
 				lacks.Add(dir.Path(e.Name))
@@ -42,11 +42,11 @@ func explainMissing(v meta.View, j *meta.TreeJob, top *meta.Walked, missing uint
 			return nil
 		})
 	}
-	err := cmp.Or(search(top), v.WalkTree(top, func(up *meta.Walked, name string, in *row.Inode) (*meta.Walked, error) {
+	err := cmp.Or(search(top), walkTree(v, top, func(up *Walked, name string, in *row.Inode) (*Walked, error) {
 		if !in.IsDir() {
 			return nil, nil
 		}
-		dir := &meta.Walked{Inode: in, Up: up, Name: name}
+		dir := &Walked{Inode: in, Up: up, Name: name}
 		return dir, search(dir)
 	}))
 	switch {

@@ -79,7 +79,8 @@ var table = []row{
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
 	{"meta/check", ". meta/query meta meta/errand meta/group meta/repair meta/store proto/metapb proto/adminpb proto/chunkpb internal/wait"},
 	{"meta/copies", ". meta/guard internal/era meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
-	{"meta/masterdir", ". meta/row meta/query object internal/era auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
+	{"meta/renew", ". meta meta/row"},
+	{"meta/masterdir", ". meta/renew meta/row meta/query object internal/era auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
