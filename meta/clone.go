@@ -344,7 +344,9 @@ func (c *cloner) copyNamed() error {
 			}
 		}
 		if err == nil {
-			n.Ino = x.in.Ino
+			if n.Ino = x.in.Ino; c.tx.memo.level >= TrustLevel {
+				x.in.AddBacklink(row.Backlink{Folder: n.dir.in.Ino, Hash: n.hash})
+			}
 			n.dir.in.Size++
 			n.dir.in.Nlink += uint32(isDir(from))
 		}

@@ -33,6 +33,10 @@ const (
 	SpanTable        = 26 // by folder, wrapped: removals that restores from the trash have begun to undo
 
 	CutTable = 30 // by file: the truncation or hole that is between its steps
+
+	NewNamesTable     = 40 // by row.SpanMark: its revision is a snapshot. The state writes it itself
+	CopyTable         = 41 // by id: backups and mirrors
+	CopySettingsTable = 42 // by the id of a mirror, plus a count: the parts of its source's settings
 )
 
 // Bounds of entries.

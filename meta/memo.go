@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/meta/row"
 )
@@ -21,7 +23,8 @@ type Memo struct {
 	opened     openedAreas
 	reaped     reapMark
 	joined     joinMarks
-	split      dfs.ChunkID // see View.splitCounted
+	marked     *[row.Spans][2]uint64 // key and revision of some entries of NewNamesTable
+	split      dfs.ChunkID           // see View.splitCounted
 }
 
 // Features returns the rules in use, and the last number of a snapshot.
@@ -37,7 +40,9 @@ func (v View) Rules() (dfs.Rules, error) {
 
 // use notes that the cluster uses some rules, and writes the row of the features.
 func (tx *tx) use(rules dfs.Rules) error {
-	tx.memo.Rules |= rules
+	if tx.memo.Rules |= rules; rules&dfs.RuleSnapshots != 0 && tx.memo.level >= TrustLevel {
+		tx.memo.Indexed = cmp.Or(tx.memo.Indexed, tx.memo.LastSnapshot)
+	}
 	return tx.t.Set(row.Key0(row.KindFeatures), tx.memo.Features.Encode(nil))
 }
 

@@ -46,6 +46,10 @@ func (o *Purge) apply(tx *tx) (Reply, error) {
 			err = cmp.Or(err, tx.t.Set(append(row.Key0(row.KindPurge), p[:]...), (&row.Purging{UpTo: tx.memo.LastSnapshot, From: p[:]}).Encode(nil)))
 		}
 	}
+	if err == nil && tx.memo.Indexed != 0 { // the index has lost the file's changes
+		tx.memo.Indexed = tx.memo.LastSnapshot + 1
+		err = tx.use(0)
+	}
 	if err == nil && in != nil && in.Trashed != 0 {
 		err = tx.freeTrashed(in)
 	}

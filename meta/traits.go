@@ -263,6 +263,10 @@ func (*PutHistoryLimit) traits(*Footprint) Traits { return Traits{Level: ExactLe
 func (*HoldSnapshot) traits(*Footprint) Traits    { return Traits{Level: ExactLevel} }
 func (*EndArea) traits(*Footprint) Traits         { return Traits{Level: TrustLevel} }
 
+func (o *AddBacklinks) traits(*Footprint) Traits {
+	return Traits{Level: TrustLevel, Bytes: (&Prune{Entries: o.Entries}).traits(nil).Bytes}
+}
+
 // Jobs and volumes.
 
 func (o *PutJob) traits(*Footprint) Traits {

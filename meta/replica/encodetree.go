@@ -19,6 +19,8 @@ func treeToProto(p *logpb.Command, op meta.Op) bool {
 		p.Op = &logpb.Command_BeginClone{BeginClone: &logpb.BeginClone{Job: op.Job, Snapshot: op.Snapshot, Bytes: op.Total.Bytes, Files: op.Total.Files, Foreign: op.Foreign}}
 	case *meta.ContinueClone:
 		p.Op = &logpb.Command_ContinueClone{ContinueClone: &logpb.ContinueClone{Job: op.Job}}
+	case *meta.AddBacklinks:
+		p.Op = &logpb.Command_AddBacklinks{AddBacklinks: &logpb.AddBacklinks{Entries: slice(op.Entries, entranceToProto)}}
 	case *meta.Prune:
 		p.Op = &logpb.Command_Prune{Prune: &logpb.Prune{Job: op.Job, Entries: slice(op.Entries, entranceToProto)}}
 	case *meta.StopTreeJob:
@@ -46,6 +48,8 @@ func treeFromProto(p *logpb.Command) meta.Op {
 		return &meta.BeginClone{Job: o.Job, Snapshot: o.Snapshot, Total: dfs.Use{Bytes: o.Bytes, Files: o.Files}, Foreign: o.Foreign}
 	case *logpb.Command_ContinueClone:
 		return &meta.ContinueClone{Job: op.ContinueClone.Job}
+	case *logpb.Command_AddBacklinks:
+		return &meta.AddBacklinks{Entries: slice(op.AddBacklinks.Entries, entranceFromProto)}
 	case *logpb.Command_Prune:
 		return &meta.Prune{Job: op.Prune.Job, Entries: slice(op.Prune.Entries, entranceFromProto)}
 	case *logpb.Command_StopTreeJob:

@@ -44,17 +44,24 @@ func (e *NewerError) Error() string {
 type Features struct {
 	Rules        dfs.Rules
 	LastSnapshot uint64
+	Indexed      uint64 // from this snapshot on, the index of old rows has each change; 0: from none
 }
 
 // Encode appends the stored value to b.
 func (f Features) Encode(b []byte) []byte {
-	return binary.AppendUvarint(EncodeNumber(b, uint64(f.Rules)), f.LastSnapshot)
+	if b = binary.AppendUvarint(EncodeNumber(b, uint64(f.Rules)), f.LastSnapshot); f.Indexed != 0 {
+		b = binary.AppendUvarint(b, f.Indexed)
+	}
+	return b
 }
 
 // DecodeFeatures reads a row of KindFeatures.
 func DecodeFeatures(b []byte) (Features, error) {
 	d := Decode("features", b)
 	f := Features{Rules: dfs.Rules(d.Uvarint32()), LastSnapshot: d.Uvarint()}
+	if len(d.Left) > 0 {
+		f.Indexed = d.positive()
+	}
 	return f, d.Done()
 }
 

@@ -169,13 +169,14 @@ type Inode struct {
 	Target string  // of a symlink
 	Writer Writer  // the session whose intents continue the file as it is
 
-	LastIn  uint64  // of an inode without a name: no later snapshot contains it
-	Trashed dfs.Ino // the folder whose trash has it; 0: none
-	Expired bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
-	Held    bool    // it is in the trash, and counts for quotas because a program may have it open
-	Hides   bool    // a folder that closes a removed one below it; see markHiding
-	Descent Descent // of a folder that a restore has made
-	S3      objectMarks
+	LastIn    uint64  // of an inode without a name: no later snapshot contains it
+	Trashed   dfs.Ino // the folder whose trash has it; 0: none
+	Expired   bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
+	Held      bool    // it is in the trash, and counts for quotas because a program may have it open
+	Hides     bool    // a folder that closes a removed one below it; see markHiding
+	Descent   Descent // of a folder that a restore has made
+	S3        objectMarks
+	Backlinks []Backlink
 
 	Dirty   bool
 	InPlace bool   // the change is nothing that a snapshot has to keep
@@ -209,6 +210,7 @@ const (
 	inodeHides
 	inodeDescent
 	inodeObject
+	inodeBacklinks
 	inodeEnd
 )
 
@@ -238,6 +240,7 @@ func (in *Inode) Encode(b []byte) []byte {
 	set(inodeHides, in.Hides)
 	set(inodeDescent, in.Descent != Descent{})
 	set(inodeObject, in.S3 != objectMarks{})
+	set(inodeBacklinks, len(in.Backlinks) > 0)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, Version)
@@ -295,7 +298,7 @@ func (in *Inode) Encode(b []byte) []byte {
 	if has&inodeObject != 0 {
 		b = in.S3.encode(b)
 	}
-	return b
+	return appendBacklinks(b, in.Backlinks)
 }
 
 // DecodeInode reads a row of KindInode.
@@ -373,6 +376,9 @@ func DecodeInode(ino dfs.Ino, b []byte) (*Inode, error) {
 	if has&inodeObject != 0 {
 		in.S3.read(&d)
 		in.Flags |= in.S3.flags()
+	}
+	if has&inodeBacklinks != 0 {
+		in.Backlinks = readBacklinks(&d)
 	}
 	return in, d.Done()
 }

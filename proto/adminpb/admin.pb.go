@@ -2671,6 +2671,7 @@ type Question struct {
 	//	*Question_Usage
 	//	*Question_OwnJobs
 	//	*Question_ControlJob
+	//	*Question_Delta
 	About         isQuestion_About `protobuf_oneof:"about"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2794,6 +2795,15 @@ func (x *Question) GetControlJob() *ControlJobRequest {
 	return nil
 }
 
+func (x *Question) GetDelta() []byte {
+	if x != nil {
+		if x, ok := x.About.(*Question_Delta); ok {
+			return x.Delta
+		}
+	}
+	return nil
+}
+
 type isQuestion_About interface {
 	isQuestion_About()
 }
@@ -2834,6 +2844,10 @@ type Question_ControlJob struct {
 	ControlJob *ControlJobRequest `protobuf:"bytes,13,opt,name=control_job,json=controlJob,proto3,oneof"` // TreeJobReply
 }
 
+type Question_Delta struct {
+	Delta []byte `protobuf:"bytes,14,opt,name=delta,proto3,oneof"` // a DeltaRequest of mirror.proto, whose top is ignored: DeltaReply
+}
+
 func (*Question_Where) isQuestion_About() {}
 
 func (*Question_Snapshots) isQuestion_About() {}
@@ -2851,6 +2865,8 @@ func (*Question_Usage) isQuestion_About() {}
 func (*Question_OwnJobs) isQuestion_About() {}
 
 func (*Question_ControlJob) isQuestion_About() {}
+
+func (*Question_Delta) isQuestion_About() {}
 
 type TreeJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8295,7 +8311,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x14\n" +
-	"\x05state\x18\x04 \x01(\tR\x05state\"\x9a\x04\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\"\xb2\x04\n" +
 	"\bQuestion\x122\n" +
 	"\x05where\x18\x01 \x01(\v2\x1a.dfs.admin.v1.WhereRequestH\x00R\x05where\x12>\n" +
 	"\tsnapshots\x18\x02 \x01(\v2\x1e.dfs.admin.v1.SnapshotsRequestH\x00R\tsnapshots\x122\n" +
@@ -8307,7 +8323,8 @@ const file_admin_proto_rawDesc = "" +
 	"\x05usage\x18\v \x01(\v2\x1a.dfs.admin.v1.UsageRequestH\x00R\x05usage\x129\n" +
 	"\bown_jobs\x18\f \x01(\v2\x1c.dfs.admin.v1.OwnJobsRequestH\x00R\aownJobs\x12B\n" +
 	"\vcontrol_job\x18\r \x01(\v2\x1f.dfs.admin.v1.ControlJobRequestH\x00R\n" +
-	"controlJobB\a\n" +
+	"controlJob\x12\x16\n" +
+	"\x05delta\x18\x0e \x01(\fH\x00R\x05deltaB\a\n" +
 	"\x05about\"\x89\x02\n" +
 	"\x0eTreeJobRequest\x125\n" +
 	"\x04kind\x18\x01 \x01(\x0e2!.dfs.admin.v1.TreeJobRequest.KindR\x04kind\x12\x14\n" +
@@ -9076,6 +9093,7 @@ func file_admin_proto_init() {
 		(*Question_Usage)(nil),
 		(*Question_OwnJobs)(nil),
 		(*Question_ControlJob)(nil),
+		(*Question_Delta)(nil),
 	}
 	file_admin_proto_msgTypes[37].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[104].OneofWrappers = []any{}

@@ -366,6 +366,7 @@ type Command struct {
 	//	*Command_RemoveVolume
 	//	*Command_ForgetVolume
 	//	*Command_EndArea
+	//	*Command_AddBacklinks
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1053,6 +1054,15 @@ func (x *Command) GetEndArea() *EndArea {
 	return nil
 }
 
+func (x *Command) GetAddBacklinks() *AddBacklinks {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AddBacklinks); ok {
+			return x.AddBacklinks
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1325,6 +1335,10 @@ type Command_EndArea struct {
 	EndArea *EndArea `protobuf:"bytes,130,opt,name=end_area,json=endArea,proto3,oneof"`
 }
 
+type Command_AddBacklinks struct {
+	AddBacklinks *AddBacklinks `protobuf:"bytes,131,opt,name=add_backlinks,json=addBacklinks,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1458,6 +1472,8 @@ func (*Command_RemoveVolume) isCommand_Op() {}
 func (*Command_ForgetVolume) isCommand_Op() {}
 
 func (*Command_EndArea) isCommand_Op() {}
+
+func (*Command_AddBacklinks) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4580,6 +4596,50 @@ func (x *ContinueClone) GetJob() uint64 {
 	return 0
 }
 
+type AddBacklinks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entries       []*Entrance            `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddBacklinks) Reset() {
+	*x = AddBacklinks{}
+	mi := &file_log_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddBacklinks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddBacklinks) ProtoMessage() {}
+
+func (x *AddBacklinks) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddBacklinks.ProtoReflect.Descriptor instead.
+func (*AddBacklinks) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *AddBacklinks) GetEntries() []*Entrance {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
 type Prune struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -4590,7 +4650,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4662,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4675,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Prune) GetJob() uint64 {
@@ -4643,7 +4703,7 @@ type StopTreeJob struct {
 
 func (x *StopTreeJob) Reset() {
 	*x = StopTreeJob{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4715,7 @@ func (x *StopTreeJob) String() string {
 func (*StopTreeJob) ProtoMessage() {}
 
 func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4728,7 @@ func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
 func (*StopTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StopTreeJob) GetJob() uint64 {
@@ -4706,7 +4766,7 @@ type EndTreeJob struct {
 
 func (x *EndTreeJob) Reset() {
 	*x = EndTreeJob{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4778,7 @@ func (x *EndTreeJob) String() string {
 func (*EndTreeJob) ProtoMessage() {}
 
 func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4791,7 @@ func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
 func (*EndTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *EndTreeJob) GetJob() uint64 {
@@ -4791,7 +4851,7 @@ type PutSnapshot struct {
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +4863,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +4876,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -4876,7 +4936,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +4948,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +4961,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -4963,7 +5023,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5035,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5048,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -5014,7 +5074,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5086,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5099,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -5057,7 +5117,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5129,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5142,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 type PutHistoryLimit struct {
@@ -5095,7 +5155,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5167,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5180,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -5147,7 +5207,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5219,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5232,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -5200,7 +5260,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5272,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5285,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -5258,7 +5318,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5330,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5343,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -5306,7 +5366,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5378,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5391,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -5381,7 +5441,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +5453,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +5466,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -5448,7 +5508,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5460,7 +5520,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5473,7 +5533,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -5506,7 +5566,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5518,7 +5578,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5531,7 +5591,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -5551,7 +5611,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5563,7 +5623,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5576,7 +5636,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5607,7 +5667,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5679,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5692,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -5686,7 +5746,7 @@ type ReleaseTrashed struct {
 
 func (x *ReleaseTrashed) Reset() {
 	*x = ReleaseTrashed{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +5758,7 @@ func (x *ReleaseTrashed) String() string {
 func (*ReleaseTrashed) ProtoMessage() {}
 
 func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +5771,7 @@ func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
 func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReleaseTrashed) GetInodes() []uint64 {
@@ -5733,7 +5793,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5745,7 +5805,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5758,7 +5818,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5798,7 +5858,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +5870,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +5883,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5845,7 +5905,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +5917,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +5930,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Spot) GetFolder() uint64 {
@@ -5913,7 +5973,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5925,7 +5985,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5938,7 +5998,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Condition) GetMatch() []byte {
@@ -5982,7 +6042,7 @@ type Draft struct {
 
 func (x *Draft) Reset() {
 	*x = Draft{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +6054,7 @@ func (x *Draft) String() string {
 func (*Draft) ProtoMessage() {}
 
 func (x *Draft) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +6067,7 @@ func (x *Draft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draft.ProtoReflect.Descriptor instead.
 func (*Draft) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Draft) GetFolder() uint64 {
@@ -6055,7 +6115,7 @@ type Fill struct {
 
 func (x *Fill) Reset() {
 	*x = Fill{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6067,7 +6127,7 @@ func (x *Fill) String() string {
 func (*Fill) ProtoMessage() {}
 
 func (x *Fill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6080,7 +6140,7 @@ func (x *Fill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fill.ProtoReflect.Descriptor instead.
 func (*Fill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Fill) GetIno() uint64 {
@@ -6107,7 +6167,7 @@ type Splice struct {
 
 func (x *Splice) Reset() {
 	*x = Splice{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6119,7 +6179,7 @@ func (x *Splice) String() string {
 func (*Splice) ProtoMessage() {}
 
 func (x *Splice) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6132,7 +6192,7 @@ func (x *Splice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Splice.ProtoReflect.Descriptor instead.
 func (*Splice) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Splice) GetRange() *CopyRange {
@@ -6170,7 +6230,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6182,7 +6242,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6195,7 +6255,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Publish) GetSpot() *Spot {
@@ -6301,7 +6361,7 @@ type Unpublish struct {
 
 func (x *Unpublish) Reset() {
 	*x = Unpublish{}
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6313,7 +6373,7 @@ func (x *Unpublish) String() string {
 func (*Unpublish) ProtoMessage() {}
 
 func (x *Unpublish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6326,7 +6386,7 @@ func (x *Unpublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpublish.ProtoReflect.Descriptor instead.
 func (*Unpublish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78}
+	return file_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Unpublish) GetSpot() *Spot {
@@ -6366,7 +6426,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6378,7 +6438,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6391,7 +6451,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{79}
+	return file_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Order) GetFolder() uint64 {
@@ -6413,7 +6473,7 @@ type MakeVolume struct {
 
 func (x *MakeVolume) Reset() {
 	*x = MakeVolume{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6485,7 @@ func (x *MakeVolume) String() string {
 func (*MakeVolume) ProtoMessage() {}
 
 func (x *MakeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6498,7 @@ func (x *MakeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeVolume.ProtoReflect.Descriptor instead.
 func (*MakeVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MakeVolume) GetVolume() []byte {
@@ -6475,7 +6535,7 @@ type RemoveVolume struct {
 
 func (x *RemoveVolume) Reset() {
 	*x = RemoveVolume{}
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6547,7 @@ func (x *RemoveVolume) String() string {
 func (*RemoveVolume) ProtoMessage() {}
 
 func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6560,7 @@ func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolume.ProtoReflect.Descriptor instead.
 func (*RemoveVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{81}
+	return file_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RemoveVolume) GetKey() uint64 {
@@ -6547,7 +6607,7 @@ type ForgetVolume struct {
 
 func (x *ForgetVolume) Reset() {
 	*x = ForgetVolume{}
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6559,7 +6619,7 @@ func (x *ForgetVolume) String() string {
 func (*ForgetVolume) ProtoMessage() {}
 
 func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6572,7 +6632,7 @@ func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetVolume.ProtoReflect.Descriptor instead.
 func (*ForgetVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{82}
+	return file_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ForgetVolume) GetTop() uint64 {
@@ -6596,7 +6656,7 @@ type Premise struct {
 
 func (x *Premise) Reset() {
 	*x = Premise{}
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6608,7 +6668,7 @@ func (x *Premise) String() string {
 func (*Premise) ProtoMessage() {}
 
 func (x *Premise) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6621,7 +6681,7 @@ func (x *Premise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Premise.ProtoReflect.Descriptor instead.
 func (*Premise) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{83}
+	return file_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Premise) GetIno() uint64 {
@@ -6671,7 +6731,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6743,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6756,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61, 0}
+	return file_log_proto_rawDescGZIP(), []int{62, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -6737,7 +6797,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +6809,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +6822,7 @@ func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish_Xattr.ProtoReflect.Descriptor instead.
 func (*Publish_Xattr) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77, 0}
+	return file_log_proto_rawDescGZIP(), []int{78, 0}
 }
 
 func (x *Publish_Xattr) GetName() []byte {
@@ -6791,7 +6851,7 @@ type Publish_OldRights struct {
 
 func (x *Publish_OldRights) Reset() {
 	*x = Publish_OldRights{}
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,7 +6863,7 @@ func (x *Publish_OldRights) String() string {
 func (*Publish_OldRights) ProtoMessage() {}
 
 func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6816,7 +6876,7 @@ func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish_OldRights.ProtoReflect.Descriptor instead.
 func (*Publish_OldRights) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77, 1}
+	return file_log_proto_rawDescGZIP(), []int{78, 1}
 }
 
 func (x *Publish_OldRights) GetMode() uint32 {
@@ -6872,7 +6932,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\x93\x1e\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xd5\x1e\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -6960,7 +7020,8 @@ const file_log_proto_rawDesc = "" +
 	"makeVolume\x12?\n" +
 	"\rremove_volume\x18o \x01(\v2\x18.dfs.log.v1.RemoveVolumeH\x00R\fremoveVolume\x12?\n" +
 	"\rforget_volume\x18p \x01(\v2\x18.dfs.log.v1.ForgetVolumeH\x00R\fforgetVolume\x121\n" +
-	"\bend_area\x18\x82\x01 \x01(\v2\x13.dfs.log.v1.EndAreaH\x00R\aendAreaB\x04\n" +
+	"\bend_area\x18\x82\x01 \x01(\v2\x13.dfs.log.v1.EndAreaH\x00R\aendArea\x12@\n" +
+	"\radd_backlinks\x18\x83\x01 \x01(\v2\x18.dfs.log.v1.AddBacklinksH\x00R\faddBacklinksB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -7209,7 +7270,9 @@ const file_log_proto_rawDesc = "" +
 	"\x05files\x18\x04 \x01(\x03R\x05files\x12\x18\n" +
 	"\aforeign\x18\x05 \x01(\bR\aforeign\"!\n" +
 	"\rContinueClone\x12\x10\n" +
-	"\x03job\x18\x01 \x01(\x04R\x03job\"I\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\">\n" +
+	"\fAddBacklinks\x12.\n" +
+	"\aentries\x18\x01 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\"I\n" +
 	"\x05Prune\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12.\n" +
 	"\aentries\x18\x02 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\"K\n" +
@@ -7391,7 +7454,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),             // 0: dfs.log.v1.Batch
 	(*Time)(nil),              // 1: dfs.log.v1.Time
@@ -7444,48 +7507,49 @@ var file_log_proto_goTypes = []any{
 	(*StartTreeJob)(nil),      // 48: dfs.log.v1.StartTreeJob
 	(*BeginClone)(nil),        // 49: dfs.log.v1.BeginClone
 	(*ContinueClone)(nil),     // 50: dfs.log.v1.ContinueClone
-	(*Prune)(nil),             // 51: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),       // 52: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),        // 53: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),       // 54: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),       // 55: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),      // 56: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),    // 57: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),             // 58: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil),   // 59: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),      // 60: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),           // 61: dfs.log.v1.Repoint
-	(*Purge)(nil),             // 62: dfs.log.v1.Purge
-	(*Recover)(nil),           // 63: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),      // 64: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),           // 65: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),         // 66: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),           // 67: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),          // 68: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),    // 69: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),        // 70: dfs.log.v1.CountQuota
-	(*Refuse)(nil),            // 71: dfs.log.v1.Refuse
-	(*Spot)(nil),              // 72: dfs.log.v1.Spot
-	(*Condition)(nil),         // 73: dfs.log.v1.Condition
-	(*Draft)(nil),             // 74: dfs.log.v1.Draft
-	(*Fill)(nil),              // 75: dfs.log.v1.Fill
-	(*Splice)(nil),            // 76: dfs.log.v1.Splice
-	(*Publish)(nil),           // 77: dfs.log.v1.Publish
-	(*Unpublish)(nil),         // 78: dfs.log.v1.Unpublish
-	(*Order)(nil),             // 79: dfs.log.v1.Order
-	(*MakeVolume)(nil),        // 80: dfs.log.v1.MakeVolume
-	(*RemoveVolume)(nil),      // 81: dfs.log.v1.RemoveVolume
-	(*ForgetVolume)(nil),      // 82: dfs.log.v1.ForgetVolume
-	(*Premise)(nil),           // 83: dfs.log.v1.Premise
-	(*Repoint_Row)(nil),       // 84: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),     // 85: dfs.log.v1.Publish.Xattr
-	(*Publish_OldRights)(nil), // 86: dfs.log.v1.Publish.OldRights
+	(*AddBacklinks)(nil),      // 51: dfs.log.v1.AddBacklinks
+	(*Prune)(nil),             // 52: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),       // 53: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),        // 54: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),       // 55: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),       // 56: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),      // 57: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),    // 58: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),             // 59: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil),   // 60: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),      // 61: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),           // 62: dfs.log.v1.Repoint
+	(*Purge)(nil),             // 63: dfs.log.v1.Purge
+	(*Recover)(nil),           // 64: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),      // 65: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),           // 66: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),         // 67: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),           // 68: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),          // 69: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),    // 70: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),        // 71: dfs.log.v1.CountQuota
+	(*Refuse)(nil),            // 72: dfs.log.v1.Refuse
+	(*Spot)(nil),              // 73: dfs.log.v1.Spot
+	(*Condition)(nil),         // 74: dfs.log.v1.Condition
+	(*Draft)(nil),             // 75: dfs.log.v1.Draft
+	(*Fill)(nil),              // 76: dfs.log.v1.Fill
+	(*Splice)(nil),            // 77: dfs.log.v1.Splice
+	(*Publish)(nil),           // 78: dfs.log.v1.Publish
+	(*Unpublish)(nil),         // 79: dfs.log.v1.Unpublish
+	(*Order)(nil),             // 80: dfs.log.v1.Order
+	(*MakeVolume)(nil),        // 81: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),      // 82: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),      // 83: dfs.log.v1.ForgetVolume
+	(*Premise)(nil),           // 84: dfs.log.v1.Premise
+	(*Repoint_Row)(nil),       // 85: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),     // 86: dfs.log.v1.Publish.Xattr
+	(*Publish_OldRights)(nil), // 87: dfs.log.v1.Publish.OldRights
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
 	1,   // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
 	2,   // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
-	83,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
+	84,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
 	5,   // 4: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
 	6,   // 5: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
 	7,   // 6: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
@@ -7520,79 +7584,81 @@ var file_log_proto_depIdxs = []int32{
 	39,  // 35: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
 	41,  // 36: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
 	42,  // 37: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	54,  // 38: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	57,  // 39: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	58,  // 40: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	59,  // 41: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	60,  // 42: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	61,  // 43: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	62,  // 44: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	63,  // 45: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	64,  // 46: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	65,  // 47: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	66,  // 48: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	68,  // 49: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	70,  // 50: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	71,  // 51: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	55,  // 52: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	56,  // 53: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	55,  // 38: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	58,  // 39: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	59,  // 40: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	60,  // 41: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	61,  // 42: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	62,  // 43: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	63,  // 44: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	64,  // 45: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	65,  // 46: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	66,  // 47: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	67,  // 48: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	69,  // 49: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	71,  // 50: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	72,  // 51: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	56,  // 52: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	57,  // 53: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
 	48,  // 54: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
 	49,  // 55: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
 	50,  // 56: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	51,  // 57: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	52,  // 58: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	53,  // 59: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	69,  // 60: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	74,  // 61: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
-	75,  // 62: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
-	76,  // 63: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
-	77,  // 64: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
-	78,  // 65: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
-	79,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	80,  // 67: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
-	81,  // 68: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
-	82,  // 69: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	52,  // 57: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	53,  // 58: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	54,  // 59: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	70,  // 60: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	75,  // 61: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
+	76,  // 62: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
+	77,  // 63: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
+	78,  // 64: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
+	79,  // 65: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
+	80,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	81,  // 67: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	82,  // 68: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	83,  // 69: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
 	43,  // 70: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
-	1,   // 71: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 72: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 73: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 74: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 75: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 76: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 77: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 78: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 79: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 80: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 81: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 82: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 83: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 84: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	45,  // 85: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	44,  // 86: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 87: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 88: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	47,  // 89: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	44,  // 90: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	84,  // 91: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	67,  // 92: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	67,  // 93: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 94: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 95: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 96: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	72,  // 97: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	73,  // 98: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 99: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	85,  // 100: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	86,  // 101: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
-	72,  // 102: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	73,  // 103: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 104: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 105: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	106, // [106:106] is the sub-list for method output_type
-	106, // [106:106] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	51,  // 71: dfs.log.v1.Command.add_backlinks:type_name -> dfs.log.v1.AddBacklinks
+	1,   // 72: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 73: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 74: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 75: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 76: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 77: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 78: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 79: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 80: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 81: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 82: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 83: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 84: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 85: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	45,  // 86: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	44,  // 87: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 88: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 89: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	47,  // 90: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	44,  // 91: dfs.log.v1.AddBacklinks.entries:type_name -> dfs.log.v1.Entrance
+	44,  // 92: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	85,  // 93: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	68,  // 94: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	68,  // 95: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 96: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 97: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 98: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	73,  // 99: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	74,  // 100: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 101: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	86,  // 102: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	87,  // 103: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
+	73,  // 104: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	74,  // 105: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 106: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 107: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	108, // [108:108] is the sub-list for method output_type
+	108, // [108:108] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7668,16 +7734,17 @@ func file_log_proto_init() {
 		(*Command_RemoveVolume)(nil),
 		(*Command_ForgetVolume)(nil),
 		(*Command_EndArea)(nil),
+		(*Command_AddBacklinks)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
-	file_log_proto_msgTypes[73].OneofWrappers = []any{}
+	file_log_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   87,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

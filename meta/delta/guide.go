@@ -1,0 +1,251 @@
+package delta
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+)
+
+// hintsMax bounds the backlinks that a Pair keeps in memory, at about 50 bytes each.
+const hintsMax = 1 << 21
+
+// errUnguided says that the walk must look at every name.
+var errUnguided = errors.New("delta: the hints do not cover the change")
+
+// guide has, by folder, the sorted hashes of the names that may differ or lead to a difference.
+type guide map[dfs.Ino][]uint64
+
+// scout makes a guide.
+type scout struct {
+	*Pair
+	now, from, to, older, newer meta.View
+
+	marked  map[row.Backlink]bool
+	reached map[dfs.Ino]bool // folders to which the marks lead
+	gained  map[dfs.Ino]int  // names, less the lost ones, in the rows of a folder that the older snapshot has
+}
+
+// newGuide returns nil if there can be none.
+func (p *Pair) newGuide(now meta.View) (guide, error) {
+	s := &scout{Pair: p, now: now, from: now.At(p.From), to: now.At(p.To), marked: map[row.Backlink]bool{}, reached: map[dfs.Ino]bool{p.Top: true}, gained: map[dfs.Ino]int{}}
+	if s.older, s.newer = s.from, s.to; p.From > p.To {
+		s.older, s.newer = s.to, s.from
+	}
+	if err := s.run(); errors.Is(err, errUnguided) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	g := guide{}
+	for _, at := range slices.SortedFunc(maps.Keys(s.marked), func(a, b row.Backlink) int { return cmp.Compare(a.Hash, b.Hash) }) {
+		g[at.Folder] = append(g[at.Folder], at.Hash)
+	}
+	return g, nil
+}
+
+func (s *scout) run() error {
+	lists, err := s.indexes()
+	if err != nil {
+		return err
+	}
+	for _, step := range []struct {
+		kind byte
+		fn   func(k []byte) error
+	}{{row.KindDentry, s.oldNames}, {row.KindInode, s.oldInode}} {
+		for _, list := range lists {
+			err := s.now.Rows.Scan(slices.Concat(list, row.Key0(step.kind)), slices.Concat(list, row.Key0(step.kind+1)), func(k, b []byte) (bool, error) {
+				born, err := row.DecodeNumber("old index", b)
+				if err == nil && born < s.older.SnapshotNumber {
+					err = step.fn(k[len(list):])
+				}
+				return true, err
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return s.leftOut()
+}
+
+// indexes returns the first bytes of the keys of those old rows that were replaced between the snapshots. It passes over the
+// snapshots of unrelated areas.
+func (s *scout) indexes() (lists [][]byte, err error) {
+	top, err := s.newer.ExistingInode(s.Top)
+	for _, kind := range []byte{row.KindOldIndex, row.KindAreaIndex} {
+		for last, end := s.older.SnapshotNumber, s.newer.SnapshotNumber; err == nil && last < end; last++ {
+			from := row.Key1(kind, last)
+			last = end
+			err = s.now.Rows.Scan(from, row.Key1(kind, end), func(k, _ []byte) (bool, error) {
+				last = row.Number(k, 0)
+				return false, nil
+			})
+			related := false
+			if err == nil && last < end {
+				related, err = s.concerns(last, top)
+			}
+			if related {
+				lists = append(lists, row.Key1(kind, last))
+			}
+		}
+	}
+	return lists, err
+}
+
+// concerns reports whether a snapshot may have some of the tree.
+func (s *scout) concerns(snapshot uint64, top *row.Inode) (bool, error) {
+	other, err := s.now.AreaSnapshot(snapshot)
+	if err != nil || other.Area == 0 || top.Area == 0 || other.Area == top.Area {
+		return true, err
+	}
+	for _, area := range []dfs.Ino{other.Area, top.Area} {
+		if a, err := s.now.AreaRow(area); err != nil || a == nil || a.Gone { // it is not known any more where it was
+			return true, err
+		}
+	}
+	above, aboveErr := s.now.Inside(other.Area, &top.Attr)
+	below, err := s.now.Inside(top.Area, &dfs.Attr{Area: other.Area})
+	return above || below, cmp.Or(err, aboveErr)
+}
+
+// oldNames follows a row of names that was changed or removed. The folder's inode has changed with it.
+func (s *scout) oldNames(k []byte) error {
+	at := row.Backlink{Folder: dfs.Ino(row.Number(k, 0)), Hash: row.Number(k, 1)}
+	if dir, err := s.newer.InodeRow(at.Folder); dir == nil {
+		return err
+	}
+	before, beforeErr := namesAt(s.older, at)
+	after, err := namesAt(s.newer, at)
+	s.gained[at.Folder] += len(after) - len(before)
+	return cmp.Or(err, beforeErr, s.mark(at))
+}
+
+// oldInode follows a changed inode. One that only a single snapshot has is found by its folder.
+func (s *scout) oldInode(k []byte) error {
+	ino := dfs.Ino(row.Number(k, 0))
+	in, err := s.to.InodeRow(ino)
+	if in == nil {
+		return err
+	}
+	was, err := s.from.InodeRow(ino)
+	if was == nil {
+		return err
+	}
+	if in.IsDir() {
+		gain := int(in.Size) - int(was.Size)
+		if s.From > s.To {
+			gain = -gain
+		}
+		return cmp.Or(s.newNames(in, gain-s.gained[ino]), s.reach(ino))
+	}
+	if parts, err := differences(s.from, s.to, was, in); parts == 0 {
+		return err
+	}
+	names, err := backlinksOf(s.to, in)
+	if err == nil && len(names) < int(in.Nlink) {
+		s.Unhinted, err = s.Unhinted || in.Nlink <= row.BacklinksMax, errUnguided
+	}
+	for _, n := range names {
+		err = cmp.Or(err, s.mark(n.Backlink), s.reach(n.Folder))
+	}
+	return err
+}
+
+// newNames marks the rows that only the newer snapshot has of a folder. Its sizes have told how many names these have.
+func (s *scout) newNames(dir *row.Inode, missing int) error {
+	found := map[uint64]bool{}
+	scan := func(from, to uint64) error {
+		return s.newer.Rows.Scan(row.Key2(row.KindDentry, uint64(dir.Ino), from), row.Key2(row.KindDentry, uint64(dir.Ino), to), func(k, b []byte) (bool, error) {
+			at := row.Backlink{Folder: dir.Ino, Hash: row.Number(k, 1)}
+			if born, _ := row.CutBorn(b); born < s.older.SnapshotNumber || found[at.Hash] {
+				return true, nil
+			}
+			if before, err := namesAt(s.older, at); err != nil || len(before) > 0 {
+				return true, err
+			}
+			list, err := row.DecodeDentries(b)
+			found[at.Hash], missing = true, missing-len(list)
+			return missing > 0, cmp.Or(err, s.mark(at))
+		})
+	}
+	var err error
+	if first := row.SpanMark(row.Backlink{Folder: dir.Ino}); missing > 0 && dir.Size >= row.LargeFolder {
+		err = s.now.EachEntry(meta.NewNamesTable, first, func(e meta.Entry) (_ bool, err error) {
+			span := e.Key - first
+			if span < row.Spans && e.Revision >= s.older.SnapshotNumber {
+				err = scan(span*row.SpanHashes, (span+1)*row.SpanHashes)
+			}
+			return span < row.Spans && missing > 0, err
+		})
+	}
+	if err == nil && missing > 0 {
+		err = scan(0, math.MaxUint64)
+	}
+	if err == nil && missing != 0 {
+		err = errUnguided
+	}
+	return err
+}
+
+// leftOut marks the areas that a scheduled snapshot lacks, so that the walk names them.
+func (s *scout) leftOut() error {
+	if !slices.ContainsFunc([]meta.View{s.from, s.to}, func(v meta.View) bool { return v.Scope != nil && v.Scope.Partial }) {
+		return nil
+	}
+	list, err := s.now.Schedules(0, math.MaxInt)
+	for i := 0; err == nil && i < len(list); i++ {
+		area := &dfs.Attr{Area: list[i].Area}
+		then, thenErr := s.from.LeavesOut(area)
+		later, laterErr := s.to.LeavesOut(area)
+		if err = cmp.Or(thenErr, laterErr); err == nil && (then || later) {
+			err = s.reachArea(area.Area)
+		}
+	}
+	return err
+}
+
+// reachArea is reach for a folder whose inode the snapshot may lack. It expects the folder where it was last.
+func (s *scout) reachArea(area dfs.Ino) error {
+	last, err := s.now.Latest(area)
+	if last.Inode == nil {
+		return err
+	}
+	at, err := s.nameOfFolder(s.to, last.Inode)
+	if at.name == "" {
+		return err
+	}
+	return cmp.Or(s.mark(at.Backlink), s.reach(at.Folder))
+}
+
+// reach marks the names on the way to a folder.
+func (s *scout) reach(folder dfs.Ino) error {
+	for !s.reached[folder] {
+		s.reached[folder] = true
+		in, err := s.to.InodeRow(folder)
+		if in == nil {
+			return err
+		}
+		at, err := s.nameOfFolder(s.to, in)
+		if at.name == "" {
+			return err
+		}
+		if err := s.mark(at.Backlink); err != nil {
+			return err
+		}
+		folder = at.Folder
+	}
+	return nil
+}
+
+func (s *scout) mark(at row.Backlink) error {
+	if s.marked[at] = true; len(s.marked) > hintsMax {
+		return errUnguided
+	}
+	return s.stop()
+}

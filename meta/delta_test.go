@@ -1,0 +1,247 @@
+package meta_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"dfs"
+	"dfs/internal/exclude"
+	. "dfs/meta"
+	"dfs/meta/delta"
+	"dfs/meta/row"
+	"dfs/proto/mirrorpb"
+)
+
+// copied is what a copy has at one path.
+type copied struct {
+	Ino   dfs.Ino
+	Attrs string
+	Bytes []int
+}
+
+// flat reads a tree by the calls of programs.
+func (h *history) flat(v View, dir dfs.Ino, at string, excluded [][]byte, into map[string]copied) map[string]copied {
+	a, err := v.GetAttr(dir)
+	if err != nil {
+		return into
+	}
+	c := copied{Ino: a.Ino, Attrs: fmt.Sprint(a.Mode, a.UID, a.GID, a.Mtime, a.Nlink > 1)}
+	names, _ := v.ListXattr(dfs.Cred{}, a.Ino)
+	for _, name := range names {
+		value, _ := v.GetXattr(dfs.Cred{}, a.Ino, name)
+		c.Attrs += fmt.Sprintf(" %s=%s", name, value)
+	}
+	if a.IsFile() {
+		c.Bytes = h.content(v, &a, 0)
+	}
+	into[at] = c
+	list, _ := v.ReadDir(dfs.Cred{}, dir, 0, 100, true)
+	for _, e := range list.Entries {
+		if name := path.Join(at, e.Name); !exclude.Matches(excluded, name) {
+			h.flat(v, e.Attr.Ino, name, excluded, into)
+		}
+	}
+	return into
+}
+
+// changes reads all pages of a delta.
+func changes(v View, req *mirrorpb.DeltaRequest, limits delta.Limits) (all []*mirrorpb.Change, guided bool, err error) {
+	p := delta.New(delta.Key{Top: dfs.Ino(req.Top), From: req.From, To: req.To}, func() error { return nil })
+	for {
+		page, err := p.Page(v, delta.Caller{}, req, limits)
+		if err != nil {
+			return nil, false, err
+		}
+		if all, req.After = append(all, page.Changes...), page.Next; page.Next == nil {
+			return all, p.Guided(), nil
+		}
+	}
+}
+
+func isAtOrBelow(name, dir string) bool {
+	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+// patched applies changes to a tree. It takes from want only the bytes that they name, and what they call unknown.
+func patched(t *testing.T, base, want map[string]copied, list []*mirrorpb.Change) map[string]copied {
+	tree, at, bases := maps.Clone(base), "/", []string{"/"}
+	graft := func(to string, source map[string]copied, from string) {
+		maps.DeleteFunc(tree, func(name string, _ copied) bool { return isAtOrBelow(name, to) })
+		for name, c := range source {
+			if isAtOrBelow(name, from) {
+				tree[path.Join(to, name[len(from):])] = c
+			}
+		}
+	}
+	var name string
+	for _, c := range list {
+		if c.Kind != mirrorpb.Change_MORE {
+			name = path.Join(at, string(c.Name))
+		}
+		switch c.Kind {
+		case mirrorpb.Change_LEAVE:
+			at, bases = path.Dir(at), bases[:len(bases)-1]
+		case mirrorpb.Change_REMOVE:
+			graft(name, nil, "")
+		case mirrorpb.Change_UNKNOWN:
+			graft(name, want, name)
+		case mirrorpb.Change_ENTER, mirrorpb.Change_PUT:
+			from := "/" + string(c.Base)
+			if c.Origin == mirrorpb.Change_SAME {
+				from = path.Join(bases[len(bases)-1], string(c.Name))
+			}
+			if graft(name, base, from); c.Origin == mirrorpb.Change_NEW {
+				graft(name, nil, "")
+				if c.Kind == mirrorpb.Change_PUT && c.Links > 1 && slices.ContainsFunc(slices.Collect(maps.Values(base)), func(b copied) bool { return uint64(b.Ino) == c.Ino }) {
+					t.Fatalf("%s is new, though the base has a hard link of it", name)
+				}
+			} else if uint64(base[from].Ino) != c.Ino {
+				t.Fatalf("%s: the base %s is another inode", name, from)
+			}
+			now := copied{Ino: dfs.Ino(c.Ino), Attrs: fmt.Sprint(c.Mode, c.Uid, c.Gid, dfs.Time{Sec: c.MtimeSec, Nsec: c.MtimeNsec}, c.Links > 1)}
+			for _, x := range c.Xattrs {
+				now.Attrs += fmt.Sprintf(" %s=%s", x.Name, x.Value)
+			}
+			if c.Kind == mirrorpb.Change_ENTER {
+				at, bases = name, append(bases, from)
+			} else if c.Mode&dfs.TypeMask == dfs.TypeFile {
+				now.Bytes = slices.Repeat([]int{-1}, int(c.Size))
+				copy(now.Bytes, tree[name].Bytes)
+			}
+			tree[name] = now
+		}
+		for r := range slices.Chunk(c.Changed, 2) {
+			clear(tree[name].Bytes[r[0]:r[1]])
+		}
+		for r := range slices.Chunk(c.Data, 2) {
+			if copy(tree[name].Bytes[r[0]:], want[name].Bytes[r[0]:r[1]]); slices.Contains(want[name].Bytes[r[0]:r[1]], 0) {
+				t.Fatalf("%s: %v has a hole", name, r)
+			}
+		}
+	}
+	return tree
+}
+
+// checkDelta compares two snapshots of a folder, and reports whether that had a guide.
+func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
+	v, req := h.view(), &mirrorpb.DeltaRequest{Top: uint64(top), From: from, To: to, Content: true}
+	if h.rng.IntN(3) == 0 {
+		req.Exclude = [][]byte{[]byte(h.name()), []byte("/" + h.name() + "/" + h.name())}[h.rng.IntN(2):]
+	}
+	list, guided, err := changes(v, req, delta.Limits{Bytes: 1 + h.rng.IntN(400), Names: 1 + h.rng.IntN(9), Extents: 1 + h.rng.IntN(3)})
+	base, want := h.flat(v.At(from), top, "/", req.Exclude, map[string]copied{}), h.flat(v.At(to), top, "/", req.Exclude, map[string]copied{})
+	if errors.Is(err, dfs.ENOENT) && len(want) == 0 || errors.Is(err, ErrLeftOut) && len(want)*len(base) == 0 {
+		return false
+	} else if err != nil {
+		h.t.Fatalf("delta %v: %v", req, err)
+	}
+	if got := patched(h.t, base, want, list); !reflect.DeepEqual(got, want) {
+		h.t.Fatalf("delta %v, guided: %v\n%v\nbase %v\ngot  %v\nwant %v", req, guided, list, base, got, want)
+	}
+	return guided
+}
+
+// Each snapshot with its delta is each other one, in both directions.
+func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
+	guided := 0
+	for seed := range 4 * *keepingSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := newHistory(t, seed)
+			for step := range 900 {
+				if step == [...]int{0, 0, 300}[seed%3] { // in a new cluster, or after an upgrade
+					if seed%2 == 0 {
+						h.beginAreas()
+					}
+					h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+				}
+				switch n := h.rng.IntN(200); {
+				case n == 0 && step > 600:
+					h.masters(&Purge{Ino: h.of(dfs.TypeFile)})
+				case n < 30:
+					h.leader()
+				case n < 45 && h.areas != nil:
+					h.admin()
+				case n < 70:
+					h.try(&Rename{Parent: h.of(dfs.TypeDir), Name: h.name(), NewParent: h.of(dfs.TypeDir), NewName: h.name(), Flags: h.rng.Uint32N(3)})
+				default:
+					h.program()
+				}
+				if len(h.copies) > 1 && step%3 == 0 {
+					from, to := h.snapshot(), h.snapshot()
+					if h.checkDelta([]dfs.Ino{h.areas.top(to), h.of(dfs.TypeDir)}[step%2], from, to) && from != to {
+						guided++
+					}
+				}
+			}
+		})
+	}
+	if guided < 100 {
+		t.Errorf("only %d deltas had a guide", guided)
+	}
+}
+
+// countedRows counts the rows that a view reads, and the searches that find none.
+type countedRows struct {
+	Reader
+	rows *int
+}
+
+func (c countedRows) Get(k []byte) ([]byte, error) {
+	*c.rows++
+	return c.Reader.Get(k)
+}
+
+func (c countedRows) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
+	before := *c.rows
+	defer func() { *c.rows = max(*c.rows, before+1) }()
+	return c.Reader.Scan(lo, hi, func(k, v []byte) (bool, error) {
+		*c.rows++
+		return fn(k, v)
+	})
+}
+
+func TestCostOfADeltaFollowsTheChange(t *testing.T) {
+	h := newHistory(t, 1)
+	h.bench = newBenchHash(t, row.HashName)
+	h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	create := func(dir dfs.Ino, name string, mode uint32) dfs.Ino {
+		r := h.masters(&Create{Parent: dir, Name: name, Mode: mode | 0o755})
+		if r.Errno != dfs.OK {
+			t.Fatal(r.Errno)
+		}
+		return r.Attr.Ino
+	}
+	large, small := create(dfs.RootIno, "large", dfs.TypeDir), create(dfs.RootIno, "small", dfs.TypeDir)
+	var files []dfs.Ino
+	for i := range 2 * row.LargeFolder {
+		files = append(files, create(large, fmt.Sprint(i), dfs.TypeFile))
+	}
+	last := h.own(&PutSnapshot{Name: "0", By: "admin"}).Token
+	expect := func(what string, wantChanges, mostRows int) {
+		t.Helper()
+		rows, v, from := 0, h.view(), last
+		last = h.own(&PutSnapshot{Name: what, By: "admin"}).Token
+		v.Rows = countedRows{v.Rows, &rows}
+		list, _, err := changes(v, &mirrorpb.DeltaRequest{Top: uint64(dfs.RootIno), From: from, To: last, Content: true}, delta.Limits{Bytes: 1 << 20, Names: 1 << 20, Extents: 100})
+		if t.Logf("%s: %d rows", what, rows); err != nil || len(list) != wantChanges || rows > mostRows {
+			t.Errorf("%s: %d changes from %d rows, want %d from at most %d: %v", what, len(list), rows, wantChanges, mostRows, err)
+		}
+	}
+	expect("nothing", 2, 50)
+	for i := range 10 {
+		h.commit(FileCommit{Ino: files[i*700]}, 0, []int{1})
+	}
+	expect("ten writes", 14, 400)
+	for i := range 10 {
+		create(large, fmt.Sprint("new", i), dfs.TypeFile)
+	}
+	expect("ten names", 14, 400)
+	h.try(&Rename{Parent: dfs.RootIno, Name: "large", NewParent: small, NewName: "moved"})
+	expect("a move", 7, 150)
+}
