@@ -25,15 +25,16 @@ const (
 	Master
 	Viewer // an admin that changes nothing
 	Admin
-	S3   // a gateway: a mount that also reads the secrets of access keys
-	CSI  // a controller: it manages the volumes in its area
-	Node // a machine of a controller: a mount of each volume that it is admitted to
+	S3     // a gateway: a mount that also reads the secrets of access keys
+	CSI    // a controller: it manages the volumes in its area
+	Node   // a machine of a controller: a mount of each volume that it is admitted to
+	Mirror // another cluster: a read-only mount that also holds three snapshots, and asks for their deltas
 )
 
-var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin", "s3", "csi", "node"}
+var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin", "s3", "csi", "node", "mirror"}
 
 // IsClient reports whether programs with this role serve files to users. Only they can be limited.
-func (r Role) IsClient() bool { return r == Mount || r == S3 || r == Node }
+func (r Role) IsClient() bool { return r == Mount || r == S3 || r == Node || r == Mirror }
 
 func (r Role) String() string {
 	if int(r) < len(roleNames) {

@@ -73,6 +73,14 @@ var methods = map[string][]Role{
 	"/dfs.volume.v1.Volumes/Withdraw":       {CSI},
 	"/dfs.volume.v1.Volumes/Admissions":     {CSI, Viewer, Admin},
 
+	"/dfs.mirror.v1.Mirrors/Delta":   {Mirror, Admin},
+	"/dfs.mirror.v1.Mirrors/Hold":    {Mirror, Admin},
+	"/dfs.mirror.v1.Mirrors/List":    {Viewer, Admin},
+	"/dfs.mirror.v1.Mirrors/Add":     {Admin},
+	"/dfs.mirror.v1.Mirrors/Control": {Admin},
+	"/dfs.mirror.v1.Mirrors/Claim":   {Admin},
+	"/dfs.mirror.v1.Mirrors/Report":  {Admin},
+
 	"/dfs.meta.v1.Cluster/Hello":        {Mount, Chunk, Viewer, Admin, CSI},
 	"/dfs.meta.v1.Cluster/WatchMap":     {Mount, Chunk, Viewer, Admin},
 	"/dfs.meta.v1.Cluster/ReportServer": {Mount, Chunk, Admin},

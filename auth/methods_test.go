@@ -14,6 +14,7 @@ import (
 	_ "dfs/proto/authpb"
 	_ "dfs/proto/chunkpb"
 	_ "dfs/proto/metapb"
+	_ "dfs/proto/mirrorpb"
 	_ "dfs/proto/volumepb"
 )
 

@@ -163,6 +163,9 @@ func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
 				switch n := h.rng.IntN(200); {
 				case n == 0 && step > 600:
 					h.masters(&Purge{Ino: h.of(dfs.TypeFile)})
+					for s := range h.copies {
+						h.copies[s] = h.tree(h.view().At(s), h.areas.top(s), true)
+					}
 				case n < 30:
 					h.leader()
 				case n < 45 && h.areas != nil:
@@ -210,12 +213,13 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	h := newHistory(t, 1)
 	h.bench = newBenchHash(t, row.HashName)
 	h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	var numbers Range
 	create := func(dir dfs.Ino, name string, mode uint32) dfs.Ino {
-		r := h.masters(&Create{Parent: dir, Name: name, Mode: mode | 0o755})
-		if r.Errno != dfs.OK {
-			t.Fatal(r.Errno)
+		if numbers.Len() == 0 {
+			numbers = h.do(&GrantIDs{Inodes: true}).Inodes
 		}
-		return r.Attr.Ino
+		numbers.From++
+		return h.do(&Create{Parent: dir, Name: name, Ino: dfs.Ino(numbers.From - 1), Mode: mode | 0o755}).Attr.Ino
 	}
 	large, small := create(dfs.RootIno, "large", dfs.TypeDir), create(dfs.RootIno, "small", dfs.TypeDir)
 	var files []dfs.Ino

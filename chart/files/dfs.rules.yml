@@ -339,6 +339,46 @@ groups:
           description: The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.
           next: read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand
           summary: The masters copy the metadata to chunk servers every hour (backup-every)
+      - alert: DfsBackupLate
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="BACKUP_LATE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="BACKUP_LATE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: The newest whole backup of a folder is older than three of its intervals and ten minutes, or three rounds in a row have failed.
+          next: read the reason in 'dfs backup list', mend it, and run 'dfs backup now'
+          summary: The newest whole backup of a folder is older than three of its intervals and ten minutes, or three rounds in a row have failed
+      - alert: DfsBackupDiffers
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="BACKUP_DIFFERS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="BACKUP_DIFFERS"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A verification has found that a backup is damaged, or differs from the snapshot that it was made of.
+          next: run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'
+          summary: A verification has found that a backup is damaged, or differs from the snapshot that it was made of
+      - alert: DfsMirrorLate
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MIRROR_LATE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MIRROR_LATE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. Source and target both show this.
+          next: read the reason in 'dfs mirror list' at the target; if that follows no more, run 'dfs mirror remove' at the source
+          summary: The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed
+      - alert: DfsMirrorDiffers
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MIRROR_DIFFERS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MIRROR_DIFFERS"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A verification has found that a snapshot of a mirror differs from that of its source. The next round compares all bytes, and repairs the folder.
+          next: run 'dfs mirror verify' after that round, and report the message as a bug
+          summary: A verification has found that a snapshot of a mirror differs from that of its source
+      - alert: DfsMirrorReplaced
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MIRROR_REPLACED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MIRROR_REPLACED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would. The snapshot from before does not expire.
+          next: if the change was meant, run 'dfs mirror accept'
+          summary: One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would
       - alert: DfsSpaceLow
         expr: max by (job, server) (dfs_server_free_bytes / (dfs_server_bytes > 0)) < 0.15
         for: 900s

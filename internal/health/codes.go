@@ -239,6 +239,31 @@ var Codes = []Code{
 		Meaning: "The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.",
 		Next:    "read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand",
 	},
+	{
+		Name: "BACKUP_LATE", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "The newest whole backup of a folder is older than three of its intervals and ten minutes, or three rounds in a row have failed.",
+		Next:    "read the reason in 'dfs backup list', mend it, and run 'dfs backup now'",
+	},
+	{
+		Name: "BACKUP_DIFFERS", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A verification has found that a backup is damaged, or differs from the snapshot that it was made of.",
+		Next:    "run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'",
+	},
+	{
+		Name: "MIRROR_LATE", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. Source and target both show this.",
+		Next:    "read the reason in 'dfs mirror list' at the target; if that follows no more, run 'dfs mirror remove' at the source",
+	},
+	{
+		Name: "MIRROR_DIFFERS", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A verification has found that a snapshot of a mirror differs from that of its source. The next round compares all bytes, and repairs the folder.",
+		Next:    "run 'dfs mirror verify' after that round, and report the message as a bug",
+	},
+	{
+		Name: "MIRROR_REPLACED", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would. The snapshot from before does not expire.",
+		Next:    "if the change was meant, run 'dfs mirror accept'",
+	},
 }
 
 // Find returns a code by its name; nil when there is none.

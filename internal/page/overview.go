@@ -179,6 +179,7 @@ var functions = template.FuncMap{
 	"size":     func(n int64) string { return text.Bytes(uint64(max(n, 0))) },
 	"used":     func(d *adminpb.Disk) int { return percent(d.TotalBytes-min(d.FreeBytes, d.TotalBytes), d.TotalBytes) },
 	"nanos":    func(n int64) string { return text.Duration(time.Duration(n)) },
+	"age":      func(n int64) time.Duration { return time.Duration(n).Round(time.Second) },
 	"cluster":  func(id uint64) string { return dfs.ClusterID(id).String() },
 	"utc":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") },
 	"unixNano": func(n int64) time.Time { return time.Unix(0, n) },

@@ -58,7 +58,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		return nil, err
 	}
 	role := auth.Role(req.Role)
-	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.CSI) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
+	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.Mirror) || role == auth.Node || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
 		return nil, status.Error(codes.InvalidArgument, "the request names no role, or its texts are too long")
 	}
 	if role != auth.Chunk && role != auth.Master {
@@ -74,6 +74,8 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		}
 	case role == auth.CSI:
 		return nil, status.Error(codes.PermissionDenied, "a controller needs a token: run 'dfs auth token --role csi --path FOLDER'")
+	case role == auth.Mirror:
+		return nil, status.Error(codes.PermissionDenied, "a mirror needs a token of its source: run 'dfs auth token --role mirror --path FOLDER' there")
 	case rpc.Identity(ctx).Role == auth.Admin:
 		if err := s.mayIssue(ctx); err != nil {
 			return nil, err

@@ -53,6 +53,12 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 			return nil, s.group.Failure(err)
 		}
 	}
+	if req.Roles[0] == uint32(auth.Mirror) {
+		if err := l.term.Need(ctx, meta.TrustLevel); err != nil {
+			return nil, s.group.Failure(err)
+		}
+		req.Restrict = uint32(dfs.ReadOnly)
+	}
 	path, err := s.readyArea(ctx, req)
 	if err != nil {
 		return nil, err
@@ -105,6 +111,10 @@ func checkRoles(req *authpb.NewTokenRequest) error {
 		case n == uint32(auth.CSI):
 			if req.Area == 0 || req.Restrict != 0 || len(req.Roles) > 1 {
 				return status.Error(codes.InvalidArgument, "the role csi needs a folder, and takes no other role or limit")
+			}
+		case n == uint32(auth.Mirror):
+			if dfs.Restrictions(req.Restrict)&dfs.SquashRoot != 0 || len(req.Roles) > 1 {
+				return status.Error(codes.InvalidArgument, "the role mirror reads all files of its folder, and takes no other role and no --root-squash")
 			}
 		case n < uint32(auth.Mount) || n > uint32(auth.S3):
 			return status.Errorf(codes.InvalidArgument, "the leader knows no role %d", n)

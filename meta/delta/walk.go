@@ -119,17 +119,12 @@ func (w *walker) folder(f *folder, after [][]byte) error {
 			return err
 		}
 	}
-	if n := len(w.out.Changes) - 1; n >= 0 && f.up != nil && OnlyLeads(w.out.Changes[n]) {
+	if n := len(w.out.Changes) - 1; n >= 0 && f.up != nil && w.out.Changes[n].OnlyLeads() {
 		w.out.Changes, w.bytes = w.out.Changes[:n], w.bytes-proto.Size(w.out.Changes[n])
 	} else {
 		w.emit(&mirrorpb.Change{Kind: mirrorpb.Change_LEAVE})
 	}
 	return nil
-}
-
-// OnlyLeads reports whether a change enters a folder that does not differ itself. At the end of a page, it may lead to nothing.
-func OnlyLeads(c *mirrorpb.Change) bool {
-	return c.Kind == mirrorpb.Change_ENTER && c.Origin == mirrorpb.Change_SAME && c.Differs == 0
 }
 
 // entries returns the next names to look at, from a hash on, and the hash that follows them; math.MaxUint64: none.

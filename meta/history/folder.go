@@ -29,7 +29,8 @@ const (
 
 // awaitArea makes a folder an area, and waits until the leader has numbered what it contains.
 func (k *Keeper) awaitArea(ctx context.Context, folder dfs.Ino) error {
-	if old := k.term.Leases.WithoutQuotas(); len(old) > 0 {
+	// With that rule no old client has a session. A new leader would take a dead one for old, since it has not heard from it.
+	if old := k.term.Leases.WithoutQuotas(); len(old) > 0 && k.term.Rules()&meta.RuleAreaHistory == 0 {
 		return status.Errorf(codes.FailedPrecondition, "%s runs a version of dfs that does not know subvolumes: update dfs-mount there", k.term.MountsText(old))
 	}
 	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutSchedule{})); err != nil {

@@ -79,6 +79,9 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	if len(copies.Earlier) > 0 {
 		notes = append(notes, earlierText(copies.Earlier))
 	}
+	if others := k.cfg.CopiesOf(place.Path()); len(others) > 0 {
+		notes = append(notes, "a purge does not reach "+strings.Join(others, ", nor "))
+	}
 	if !req.DryRun {
 		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
 			err = k.checkPurged(ctx, place, snapshots, req.Recursive)

@@ -40,6 +40,8 @@ type Config struct {
 	CutOff func(id dfs.SessionID) bool
 	// GoOnWithout records which sessions the grace period ends without. It returns false when the term is over.
 	GoOnWithout func(sessions []dfs.SessionID) bool
+	// Barred returns, in order, those inodes that a session may not change. It may be nil.
+	Barred func(dfs.SessionID, []dfs.Ino) []dfs.Ino
 }
 
 // Longest returns after how long no lease is valid that was renewed now.
@@ -65,8 +67,9 @@ type Table struct {
 	locks *Locks
 	names nameLocks
 
-	striped atomic.Int64 // counts the stripe leases
-	unknown atomic.Int64 // counts the sessions with session.unknown
+	striped  atomic.Int64  // counts the stripe leases
+	barEpoch atomic.Uint64 // counts the changes of Config.Barred
+	unknown  atomic.Int64  // counts the sessions with session.unknown
 
 	readable  chan struct{} // closed when no awaited session can have changes
 	graceOver chan struct{} // closed when the grace period is over
@@ -298,6 +301,7 @@ func (t *Table) readFor(ctx context.Context, session dfs.SessionID, how reading,
 	if err := t.claim(inos); err != nil {
 		return nil, err
 	}
+	bars := t.barsOf(session, inos...)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.awaitRoomLocked(ctx)
@@ -348,7 +352,7 @@ func (t *Table) readFor(ctx context.Context, session dfs.SessionID, how reading,
 		if !how.leased && s.leases[ino] == nil && t.polls.withholds(ino, session) {
 			le.withheld = true
 			t.noteUncoveredLocked(s, ino, le)
-		} else if h := t.grantLocked(s, ino, le, false); h != nil {
+		} else if h := t.grantWithinLocked(bars, s, ino, le, false); h != nil {
 			out = append(out, t.toProtoLocked(ino, h))
 		} else {
 			t.noteUncoveredLocked(s, ino, le)
@@ -442,6 +446,7 @@ func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.
 	if t.claim(inos) != nil {
 		return nil
 	}
+	bars := t.barsOf(session, inos...)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
@@ -453,7 +458,7 @@ func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.
 		le := t.entryLocked(ino)
 		if le.changing == 0 && le.exclusive(session) == nil && !t.aboveLocked(8) && (s.leases[ino] != nil || !t.polls.has(ino)) {
 			was := s.leases[ino] != nil && s.leases[ino].exclusive
-			if h := t.grantLocked(s, ino, le, false); h != nil {
+			if h := t.grantWithinLocked(bars, s, ino, le, false); h != nil {
 				h.exclusive = h.exclusive && (was || !share)
 				out = append(out, t.toProtoLocked(ino, h))
 			}
@@ -551,6 +556,7 @@ func (t *Table) doneLocked(inos []dfs.Ino, guard bool) {
 // GrantChanged gives a session leases on what it is changing, unless another session changes it too.
 // Right after a conflict it grants them only if the session wants them.
 func (t *Table) GrantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) []*metapb.Lease {
+	bars := t.barsOf(session, inos...)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []*metapb.Lease
@@ -560,7 +566,7 @@ func (t *Table) GrantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool)
 		if le.changing > 1 || le.contested() && !wanted {
 			continue // another session would recall the lease at once
 		}
-		if h := t.grantLocked(s, ino, le, true); h != nil {
+		if h := t.grantWithinLocked(bars, s, ino, le, true); h != nil {
 			out = append(out, t.toProtoLocked(ino, h))
 		}
 	}

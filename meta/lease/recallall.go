@@ -219,5 +219,8 @@ type Cut struct {
 
 // sees reports whether a session takes part. The cut may be nil, which stands for all sessions.
 func (c *Cut) sees(s *session) bool {
+	if s.top.InSnapshot() { // it has nothing to flush, and may be a mirror behind a broken link
+		return false
+	}
 	return c == nil || !c.Blind[s.top] && (len(c.Only) == 0 || slices.Contains(c.Only, s.id))
 }

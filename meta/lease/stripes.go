@@ -48,6 +48,7 @@ func (t *Table) AcquireStripes(ctx context.Context, session dfs.SessionID, ino d
 		return nil, err
 	}
 	defer leave()
+	bars := t.barsOf(session, ino)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	le := t.entryLocked(ino)
@@ -59,7 +60,7 @@ func (t *Table) AcquireStripes(ctx context.Context, session dfs.SessionID, ino d
 		}
 	}
 	s := t.attachedLocked(session)
-	if s == nil || le.changing > 1 || len(s.leases) >= PerSessionMax {
+	if s == nil || le.changing > 1 || t.barred(bars, ino) || len(s.leases) >= PerSessionMax {
 		return nil, nil
 	}
 	got := &metapb.Stripes{From: want.From, To: dfs.FileMax, Width: want.Width, Step: want.Step}

@@ -31,6 +31,7 @@ func (t *Table) Acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino)
 	if err := t.Change(ctx, session, inos, false); err != nil {
 		return nil, err
 	}
+	bars := t.barsOf(session, ino)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer t.doneLocked(inos, false)
@@ -42,8 +43,8 @@ func (t *Table) Acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino)
 		}
 	}
 	if s := t.attachedLocked(session); s != nil && le.changing == 1 {
-		if h := t.grantLocked(s, ino, le, true); h != nil && h.exclusive {
-			h.acquired = true
+		if h := t.grantWithinLocked(bars, s, ino, le, true); h != nil && (h.exclusive || t.barred(bars, ino)) {
+			h.acquired = h.exclusive
 			return []*metapb.Lease{t.toProtoLocked(ino, h)}, nil
 		}
 	}

@@ -48,6 +48,9 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 			return nil, err
 		}
 	}
+	if about := q.GetDelta(); about != nil {
+		return l.mirrors.Answer(ctx, cred, ino, about)
+	}
 	if about := q.GetUntrash(); about != nil {
 		return l.history.Untrash(ctx, session, cred, ino, about)
 	}

@@ -20,6 +20,7 @@ import (
 	"dfs/meta/history"
 	"dfs/meta/intake"
 	"dfs/meta/lease"
+	"dfs/meta/mirrors"
 	"dfs/meta/objects"
 	"dfs/meta/query"
 	"dfs/meta/quota"
@@ -55,6 +56,7 @@ type leadership struct {
 	certs   *certs.Leader
 	objects *objects.Leader
 	volumes *volumes.Leader
+	mirrors *mirrors.Leader
 
 	history  *history.Keeper
 	quotas   *quota.Keeper
@@ -90,7 +92,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
 		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
-		CutOff: s.fitness.CutOff,
+		CutOff: s.fitness.CutOff, Barred: func(id dfs.SessionID, inos []dfs.Ino) []dfs.Ino { return l.mirrors.Barred(id, inos) },
 	})
 	l.copies = copies.New(t, s.errands.Maker)
 	l.checks.Copies = l.copies.Verify
@@ -116,6 +118,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.history.Run()
 	l.trees.Run()
 	l.volumes.Run()
+	l.mirrors.Run()
 	l.Go(func() { endIfShutOut(s, superseded.Watch(ctx, s.group)) })
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
@@ -176,6 +179,9 @@ func (l *leadership) takeOver() error {
 		return err
 	}
 	if err := l.resumeCuts(); err != nil {
+		return err
+	}
+	if err := l.mirrors.Load(); err != nil {
 		return err
 	}
 	s.group.Refresh()

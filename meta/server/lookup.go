@@ -259,6 +259,9 @@ func (s *Server) attrReply(ctx context.Context, l *leadership, ino dfs.Ino, leas
 
 // Acquire gives the session the exclusive lease on an inode.
 func (s *Server) Acquire(ctx context.Context, req *metapb.AcquireRequest) (*metapb.GetAttrReply, error) {
+	if l := s.leading.Load(); l != nil && l.mayWrite(req.Session, dfs.Ino(req.Ino)) != nil {
+		return &metapb.GetAttrReply{Errno: uint32(dfs.EROFS)}, nil
+	}
 	l, leases, err := s.leaseToChange(ctx, req.Session, dfs.Ino(req.Ino), req.Stripes)
 	if err != nil {
 		return nil, err
@@ -272,6 +275,9 @@ func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.Ope
 	l, err := servingReads(ctx, s, req.Session)
 	if err != nil {
 		return nil, err
+	}
+	if accessMask(req.Flags)&meta.MayWrite != 0 && l.mayWrite(req.Session, ino) != nil {
+		return &metapb.OpenReply{Errno: uint32(dfs.EROFS)}, nil
 	}
 	// Register first, so that the inode is not freed in between.
 	held, ok := l.opened(session, ino)

@@ -77,6 +77,10 @@ func (m *mutation) serve(ctx context.Context) (*metapb.MutateReply, error) {
 	if err := m.confine(ctx); err != nil {
 		return nil, err
 	}
+	pass, err := m.passFences(m.commands) // before such a command recalls leases, or is divided into steps
+	if pass.End(); err != nil {
+		return nil, err
+	}
 	if err := m.lockWithinQuotas(ctx); err != nil {
 		return nil, err
 	}
@@ -194,6 +198,11 @@ func (m *mutation) lock(ctx context.Context) error {
 // It waits until the commands are applied or never will be, even if the client gives up. Until then the leader must grant
 // no lease on what they change, and the session's fence waits.
 func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
+	pass, err := m.passFences(commands)
+	defer pass.End()
+	if err != nil {
+		return nil, err
+	}
 	done := m.l.intake.Turn(m.session, len(commands), m.size)
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
 	m.advice = done()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
 	"dfs"
@@ -10,6 +11,7 @@ import (
 	"dfs/meta/certs"
 	"dfs/meta/duty"
 	"dfs/meta/history"
+	"dfs/meta/mirrors"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/meta/rewrite"
@@ -26,10 +28,13 @@ func (l *leadership) addParts() {
 		ReapFor:   l.reapFor,
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
-	l.areas = area.New(l.duties, certs.NeedBorder)
+	l.areas = area.New(l.duties, func(v meta.View, area dfs.Ino) (bool, error) {
+		needed, err := certs.NeedBorder(v, area)
+		return needed || l.mirrors.NeedsBorder(area), err
+	})
 	l.quotas = quota.New(l.duties, l.areas, l.claim, l.s.errands.Counter)
 	l.history = history.New(l.duties, history.Config{
-		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper,
+		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper, CopiesOf: func(path string) []string { return l.mirrors.Having(path) },
 		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,
 	})
 	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})
@@ -43,9 +48,12 @@ func (l *leadership) addParts() {
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },
-		Reseal:      func(ctx context.Context, to ...*auth.Authority) error { return l.objects.Reseal(ctx, to...) },
+		Reseal: func(ctx context.Context, to ...*auth.Authority) error {
+			return cmp.Or(l.objects.Reseal(ctx, to...), l.mirrors.Reseal(to...))
+		},
 	})
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
+	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, EndSession: l.closeSession})
 }
 
 // force is change whatever the quotas say.

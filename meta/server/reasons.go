@@ -130,6 +130,9 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	if l == nil {
 		return
 	}
+	for _, r := range l.mirrors.Reasons() {
+		d.say(r.Code, health.Find(r.Code).Severity, r.Next, "%s", r.Message)
+	}
 	if l.history.Shortened() {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short, or was within the last hour: in a shortage, scheduled snapshots and trash go early, and the schedule pauses")
 	}

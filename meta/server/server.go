@@ -39,6 +39,7 @@ import (
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
 	"dfs/proto/volumepb"
 	"dfs/rpc"
 )
@@ -277,6 +278,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterClusterServer(s.grpc, s)
 	metapb.RegisterObjectsServer(s.certs.Announcing(s.grpc), objectsService(s))
 	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
+	mirrorpb.RegisterMirrorsServer(s.grpc, mirrorsService(s))
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)

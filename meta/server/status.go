@@ -75,7 +75,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	out := &adminpb.StatusReply{
 		Cluster: uint64(snap.m.Cluster), Leader: s.cfg.Name, Term: l.term, Commit: commit, Epoch: uint64(snap.m.Epoch), Version: s.cfg.Version,
 		Inodes: snap.counters.Inodes, Chunks: snap.counters.Chunks, Orphans: snap.counters.Orphans, Quorum: true,
-		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(),
+		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(), Copies: l.mirrors.Ages(),
 	}
 	members := s.members()
 	s.addMasters(out, &snap, peers, members)

@@ -27,7 +27,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 		}
 		for _, i := range refused {
 			m.l.s.metrics.refused.WithLabelValues("over_quota").Inc()
-			m.refuse(&m.commands[i])
+			m.refuse(&m.commands[i], dfs.EDQUOT)
 		}
 	}
 	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, needsRoom) {
@@ -46,7 +46,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 	}
 	for i := range m.commands {
 		if c := &m.commands[i]; meta.TraitsOf(c.Op).Grows && !standsAlone(c) {
-			m.refuse(c)
+			m.refuse(c, dfs.EDQUOT)
 		}
 	}
 	if reserved == nil {
@@ -55,7 +55,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 	for i := 0; err == nil && i < len(m.commands); i++ {
 		if c := &m.commands[i]; standsAlone(c) {
 			if _, fits, err = m.reserve(ctx, m.commands[i:i+1], map[meta.QuotaID]dfs.Use{}); !fits {
-				m.refuse(c)
+				m.refuse(c, dfs.EDQUOT)
 			}
 		}
 	}
@@ -68,12 +68,12 @@ func standsAlone(c *meta.Command) bool {
 	return is
 }
 
-// refuse replaces a command for which a quota has no room.
-func (m *mutation) refuse(c *meta.Command) {
+// refuse replaces a command with its refusal.
+func (m *mutation) refuse(c *meta.Command, errno dfs.Errno) {
 	if create, ok := c.Op.(*meta.Create); ok {
 		m.l.released(m.session, create.Ino)
 	}
-	c.Op = &meta.Refuse{Errno: dfs.EDQUOT}
+	c.Op = &meta.Refuse{Errno: errno}
 }
 
 // reserve reserves what the commands add beyond what it has reserved before. Only the first call waits. reserved is nil

@@ -69,7 +69,7 @@ func (x TreeJobRequest_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TreeJobRequest_Kind.Descriptor instead.
 func (TreeJobRequest_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{33, 0}
+	return file_admin_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type SetServerRequest_Change int32
@@ -130,7 +130,7 @@ func (x SetServerRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetServerRequest_Change.Descriptor instead.
 func (SetServerRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42, 0}
+	return file_admin_proto_rawDescGZIP(), []int{43, 0}
 }
 
 type ControlJobRequest_Change int32
@@ -182,7 +182,7 @@ func (x ControlJobRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlJobRequest_Change.Descriptor instead.
 func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{63, 0}
+	return file_admin_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type Quota_Kind int32
@@ -240,7 +240,7 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{103, 0}
+	return file_admin_proto_rawDescGZIP(), []int{104, 0}
 }
 
 type EvictRequest struct {
@@ -1411,6 +1411,7 @@ type StatusReply struct {
 	TimeNanos     int64                  `protobuf:"varint,24,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // the leader's clock, since 1970
 	Space         *Space                 `protobuf:"bytes,30,opt,name=space,proto3" json:"space,omitempty"`                           // missing: the leader is of an older version
 	Mutes         []*Mute                `protobuf:"bytes,31,rep,name=mutes,proto3" json:"mutes,omitempty"`
+	Copies        []*CopyAge             `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1627,6 +1628,13 @@ func (x *StatusReply) GetMutes() []*Mute {
 	return nil
 }
 
+func (x *StatusReply) GetCopies() []*CopyAge {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 // Backlog is the data that the cluster will free. Removed files that a program has open are orphans.
 type Backlog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1781,6 +1789,91 @@ func (x *Repair) GetEpoch() uint64 {
 	return 0
 }
 
+// CopyAge is the age of a backup or a mirror.
+type CopyAge struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // backup, mirror, or source: another cluster has the mirror
+	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	Place         string                 `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
+	AgeNanos      int64                  `protobuf:"varint,5,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Whole         bool                   `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"` // else no round has ended yet, and the age is that of its definition
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyAge) Reset() {
+	*x = CopyAge{}
+	mi := &file_admin_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyAge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyAge) ProtoMessage() {}
+
+func (x *CopyAge) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyAge.ProtoReflect.Descriptor instead.
+func (*CopyAge) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CopyAge) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *CopyAge) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CopyAge) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *CopyAge) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *CopyAge) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
+func (x *CopyAge) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
+}
+
 type HealthReason struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`         // MASTER_DOWN, SERVER_DOWN, PG_DEGRADED, PG_UNWRITABLE, SERVER_FULL, ...
@@ -1793,7 +1886,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1898,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1911,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{23}
+	return file_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HealthReason) GetCode() string {
@@ -1865,7 +1958,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1970,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +1983,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{24}
+	return file_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Master) GetId() uint64 {
@@ -1976,7 +2069,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2081,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2094,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{25}
+	return file_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Server) GetId() uint64 {
@@ -2151,7 +2244,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2256,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2269,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{26}
+	return file_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Group) GetLayout() uint32 {
@@ -2238,7 +2331,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2343,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2356,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{27}
+	return file_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Session) GetId() uint64 {
@@ -2341,7 +2434,7 @@ type WhereRequest struct {
 
 func (x *WhereRequest) Reset() {
 	*x = WhereRequest{}
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2446,7 @@ func (x *WhereRequest) String() string {
 func (*WhereRequest) ProtoMessage() {}
 
 func (x *WhereRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2459,7 @@ func (x *WhereRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereRequest.ProtoReflect.Descriptor instead.
 func (*WhereRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{28}
+	return file_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WhereRequest) GetPath() string {
@@ -2413,7 +2506,7 @@ type WhereReply struct {
 
 func (x *WhereReply) Reset() {
 	*x = WhereReply{}
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2518,7 @@ func (x *WhereReply) String() string {
 func (*WhereReply) ProtoMessage() {}
 
 func (x *WhereReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2531,7 @@ func (x *WhereReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereReply.ProtoReflect.Descriptor instead.
 func (*WhereReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{29}
+	return file_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WhereReply) GetErrno() uint32 {
@@ -2512,7 +2605,7 @@ type WhereExtent struct {
 
 func (x *WhereExtent) Reset() {
 	*x = WhereExtent{}
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2617,7 @@ func (x *WhereExtent) String() string {
 func (*WhereExtent) ProtoMessage() {}
 
 func (x *WhereExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2630,7 @@ func (x *WhereExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereExtent.ProtoReflect.Descriptor instead.
 func (*WhereExtent) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{30}
+	return file_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WhereExtent) GetOff() uint64 {
@@ -2601,7 +2694,7 @@ type WhereFragment struct {
 
 func (x *WhereFragment) Reset() {
 	*x = WhereFragment{}
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2706,7 @@ func (x *WhereFragment) String() string {
 func (*WhereFragment) ProtoMessage() {}
 
 func (x *WhereFragment) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2719,7 @@ func (x *WhereFragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereFragment.ProtoReflect.Descriptor instead.
 func (*WhereFragment) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{31}
+	return file_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WhereFragment) GetServer() uint64 {
@@ -2679,7 +2772,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2784,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2797,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{32}
+	return file_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Question) GetAbout() isQuestion_About {
@@ -2884,7 +2977,7 @@ type TreeJobRequest struct {
 
 func (x *TreeJobRequest) Reset() {
 	*x = TreeJobRequest{}
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +2989,7 @@ func (x *TreeJobRequest) String() string {
 func (*TreeJobRequest) ProtoMessage() {}
 
 func (x *TreeJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3002,7 @@ func (x *TreeJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeJobRequest.ProtoReflect.Descriptor instead.
 func (*TreeJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TreeJobRequest) GetKind() TreeJobRequest_Kind {
@@ -2980,7 +3073,7 @@ type TreeJobReply struct {
 
 func (x *TreeJobReply) Reset() {
 	*x = TreeJobReply{}
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3085,7 @@ func (x *TreeJobReply) String() string {
 func (*TreeJobReply) ProtoMessage() {}
 
 func (x *TreeJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3098,7 @@ func (x *TreeJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeJobReply.ProtoReflect.Descriptor instead.
 func (*TreeJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TreeJobReply) GetJob() *Job {
@@ -3045,7 +3138,7 @@ type OwnJobsRequest struct {
 
 func (x *OwnJobsRequest) Reset() {
 	*x = OwnJobsRequest{}
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3150,7 @@ func (x *OwnJobsRequest) String() string {
 func (*OwnJobsRequest) ProtoMessage() {}
 
 func (x *OwnJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3163,7 @@ func (x *OwnJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnJobsRequest.ProtoReflect.Descriptor instead.
 func (*OwnJobsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OwnJobsRequest) GetId() string {
@@ -3093,7 +3186,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3198,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3211,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UsageRequest) GetNonce() uint64 {
@@ -3164,7 +3257,7 @@ type UsageReply struct {
 
 func (x *UsageReply) Reset() {
 	*x = UsageReply{}
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3269,7 @@ func (x *UsageReply) String() string {
 func (*UsageReply) ProtoMessage() {}
 
 func (x *UsageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3282,7 @@ func (x *UsageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageReply.ProtoReflect.Descriptor instead.
 func (*UsageReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UsageReply) GetLines() []*UsageReply_Line {
@@ -3250,7 +3343,7 @@ type AddMasterRequest struct {
 
 func (x *AddMasterRequest) Reset() {
 	*x = AddMasterRequest{}
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3355,7 @@ func (x *AddMasterRequest) String() string {
 func (*AddMasterRequest) ProtoMessage() {}
 
 func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3368,7 @@ func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterRequest.ProtoReflect.Descriptor instead.
 func (*AddMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AddMasterRequest) GetAddr() string {
@@ -3294,7 +3387,7 @@ type AddMasterReply struct {
 
 func (x *AddMasterReply) Reset() {
 	*x = AddMasterReply{}
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3399,7 @@ func (x *AddMasterReply) String() string {
 func (*AddMasterReply) ProtoMessage() {}
 
 func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3412,7 @@ func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterReply.ProtoReflect.Descriptor instead.
 func (*AddMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AddMasterReply) GetName() string {
@@ -3339,7 +3432,7 @@ type RemoveMasterRequest struct {
 
 func (x *RemoveMasterRequest) Reset() {
 	*x = RemoveMasterRequest{}
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3444,7 @@ func (x *RemoveMasterRequest) String() string {
 func (*RemoveMasterRequest) ProtoMessage() {}
 
 func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3457,7 @@ func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RemoveMasterRequest) GetName() string {
@@ -3389,7 +3482,7 @@ type RemoveMasterReply struct {
 
 func (x *RemoveMasterReply) Reset() {
 	*x = RemoveMasterReply{}
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3494,7 @@ func (x *RemoveMasterReply) String() string {
 func (*RemoveMasterReply) ProtoMessage() {}
 
 func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3507,7 @@ func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterReply.ProtoReflect.Descriptor instead.
 func (*RemoveMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_proto_rawDescGZIP(), []int{42}
 }
 
 type SetServerRequest struct {
@@ -3431,7 +3524,7 @@ type SetServerRequest struct {
 
 func (x *SetServerRequest) Reset() {
 	*x = SetServerRequest{}
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3536,7 @@ func (x *SetServerRequest) String() string {
 func (*SetServerRequest) ProtoMessage() {}
 
 func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3549,7 @@ func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerRequest.ProtoReflect.Descriptor instead.
 func (*SetServerRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetServerRequest) GetName() string {
@@ -3509,7 +3602,7 @@ type SetServerReply struct {
 
 func (x *SetServerReply) Reset() {
 	*x = SetServerReply{}
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3614,7 @@ func (x *SetServerReply) String() string {
 func (*SetServerReply) ProtoMessage() {}
 
 func (x *SetServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3627,7 @@ func (x *SetServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerReply.ProtoReflect.Descriptor instead.
 func (*SetServerReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_proto_rawDescGZIP(), []int{44}
 }
 
 type TransferLeaderRequest struct {
@@ -3546,7 +3639,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3651,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3664,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -3590,7 +3683,7 @@ type TransferLeaderReply struct {
 
 func (x *TransferLeaderReply) Reset() {
 	*x = TransferLeaderReply{}
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3695,7 @@ func (x *TransferLeaderReply) String() string {
 func (*TransferLeaderReply) ProtoMessage() {}
 
 func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3708,7 @@ func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderReply.ProtoReflect.Descriptor instead.
 func (*TransferLeaderReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TransferLeaderReply) GetLeader() string {
@@ -3633,7 +3726,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3738,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3751,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_proto_rawDescGZIP(), []int{47}
 }
 
 type ConfigReply struct {
@@ -3670,7 +3763,7 @@ type ConfigReply struct {
 
 func (x *ConfigReply) Reset() {
 	*x = ConfigReply{}
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3682,7 +3775,7 @@ func (x *ConfigReply) String() string {
 func (*ConfigReply) ProtoMessage() {}
 
 func (x *ConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3695,7 +3788,7 @@ func (x *ConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigReply.ProtoReflect.Descriptor instead.
 func (*ConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ConfigReply) GetSettings() []*Setting {
@@ -3719,7 +3812,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3824,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3837,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Setting) GetName() string {
@@ -3799,7 +3892,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3904,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3917,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -3849,7 +3942,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +3954,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +3967,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_proto_rawDescGZIP(), []int{51}
 }
 
 type BackupRequest struct {
@@ -3885,7 +3978,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +3990,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4003,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type BackupPart struct {
@@ -3922,7 +4015,7 @@ type BackupPart struct {
 
 func (x *BackupPart) Reset() {
 	*x = BackupPart{}
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4027,7 @@ func (x *BackupPart) String() string {
 func (*BackupPart) ProtoMessage() {}
 
 func (x *BackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4040,7 @@ func (x *BackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPart.ProtoReflect.Descriptor instead.
 func (*BackupPart) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BackupPart) GetData() []byte {
@@ -3975,7 +4068,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3987,7 +4080,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4000,7 +4093,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckRequest) GetPath() string {
@@ -4095,7 +4188,7 @@ type CheckReply struct {
 
 func (x *CheckReply) Reset() {
 	*x = CheckReply{}
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4200,7 @@ func (x *CheckReply) String() string {
 func (*CheckReply) ProtoMessage() {}
 
 func (x *CheckReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4213,7 @@ func (x *CheckReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReply.ProtoReflect.Descriptor instead.
 func (*CheckReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckReply) GetChunks() uint64 {
@@ -4239,7 +4332,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4344,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4357,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Finding) GetId() uint32 {
@@ -4350,7 +4443,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4455,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4468,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DrillRequest) GetServer() string {
@@ -4422,7 +4515,7 @@ type DrillReply struct {
 
 func (x *DrillReply) Reset() {
 	*x = DrillReply{}
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4434,7 +4527,7 @@ func (x *DrillReply) String() string {
 func (*DrillReply) ProtoMessage() {}
 
 func (x *DrillReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4447,7 +4540,7 @@ func (x *DrillReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReply.ProtoReflect.Descriptor instead.
 func (*DrillReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DrillReply) GetGone() []string {
@@ -4465,7 +4558,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4570,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4583,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_proto_rawDescGZIP(), []int{59}
 }
 
 type JobsReply struct {
@@ -4502,7 +4595,7 @@ type JobsReply struct {
 
 func (x *JobsReply) Reset() {
 	*x = JobsReply{}
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4607,7 @@ func (x *JobsReply) String() string {
 func (*JobsReply) ProtoMessage() {}
 
 func (x *JobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4620,7 @@ func (x *JobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsReply.ProtoReflect.Descriptor instead.
 func (*JobsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *JobsReply) GetJobs() []*Job {
@@ -4561,7 +4654,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4666,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4679,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Job) GetKind() string {
@@ -4706,7 +4799,7 @@ type StartJobRequest struct {
 
 func (x *StartJobRequest) Reset() {
 	*x = StartJobRequest{}
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4811,7 @@ func (x *StartJobRequest) String() string {
 func (*StartJobRequest) ProtoMessage() {}
 
 func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4824,7 @@ func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobRequest.ProtoReflect.Descriptor instead.
 func (*StartJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StartJobRequest) GetKind() string {
@@ -4771,7 +4864,7 @@ type StartJobReply struct {
 
 func (x *StartJobReply) Reset() {
 	*x = StartJobReply{}
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4876,7 @@ func (x *StartJobReply) String() string {
 func (*StartJobReply) ProtoMessage() {}
 
 func (x *StartJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4889,7 @@ func (x *StartJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobReply.ProtoReflect.Descriptor instead.
 func (*StartJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StartJobReply) GetId() string {
@@ -4816,7 +4909,7 @@ type ControlJobRequest struct {
 
 func (x *ControlJobRequest) Reset() {
 	*x = ControlJobRequest{}
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +4921,7 @@ func (x *ControlJobRequest) String() string {
 func (*ControlJobRequest) ProtoMessage() {}
 
 func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +4934,7 @@ func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobRequest.ProtoReflect.Descriptor instead.
 func (*ControlJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ControlJobRequest) GetId() string {
@@ -4866,7 +4959,7 @@ type ControlJobReply struct {
 
 func (x *ControlJobReply) Reset() {
 	*x = ControlJobReply{}
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4878,7 +4971,7 @@ func (x *ControlJobReply) String() string {
 func (*ControlJobReply) ProtoMessage() {}
 
 func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4891,7 +4984,7 @@ func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobReply.ProtoReflect.Descriptor instead.
 func (*ControlJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_proto_rawDescGZIP(), []int{65}
 }
 
 // Target is a path below a folder. It need not exist today.
@@ -4905,7 +4998,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +5010,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +5023,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Target) GetFolder() uint64 {
@@ -4964,7 +5057,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4976,7 +5069,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4989,7 +5082,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -5069,7 +5162,7 @@ type SnapshotsRequest struct {
 
 func (x *SnapshotsRequest) Reset() {
 	*x = SnapshotsRequest{}
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5081,7 +5174,7 @@ func (x *SnapshotsRequest) String() string {
 func (*SnapshotsRequest) ProtoMessage() {}
 
 func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5094,7 +5187,7 @@ func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotsRequest) GetAfter() uint64 {
@@ -5153,7 +5246,7 @@ type SnapshotsReply struct {
 
 func (x *SnapshotsReply) Reset() {
 	*x = SnapshotsReply{}
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5258,7 @@ func (x *SnapshotsReply) String() string {
 func (*SnapshotsReply) ProtoMessage() {}
 
 func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5271,7 @@ func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsReply.ProtoReflect.Descriptor instead.
 func (*SnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotsReply) GetSnapshots() []*Snapshot {
@@ -5235,7 +5328,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5340,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5353,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CreateSnapshotRequest) GetName() string {
@@ -5302,7 +5395,7 @@ type CreateFolderSnapshotRequest struct {
 
 func (x *CreateFolderSnapshotRequest) Reset() {
 	*x = CreateFolderSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +5407,7 @@ func (x *CreateFolderSnapshotRequest) String() string {
 func (*CreateFolderSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateFolderSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +5420,7 @@ func (x *CreateFolderSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFolderSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateFolderSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CreateFolderSnapshotRequest) GetFolder() uint64 {
@@ -5365,7 +5458,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5470,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5483,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Schedule) GetFolder() uint64 {
@@ -5446,7 +5539,7 @@ type FolderScheduleRequest struct {
 
 func (x *FolderScheduleRequest) Reset() {
 	*x = FolderScheduleRequest{}
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5551,7 @@ func (x *FolderScheduleRequest) String() string {
 func (*FolderScheduleRequest) ProtoMessage() {}
 
 func (x *FolderScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5564,7 @@ func (x *FolderScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderScheduleRequest.ProtoReflect.Descriptor instead.
 func (*FolderScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FolderScheduleRequest) GetFolder() uint64 {
@@ -5504,7 +5597,7 @@ type FolderScheduleReply struct {
 
 func (x *FolderScheduleReply) Reset() {
 	*x = FolderScheduleReply{}
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5609,7 @@ func (x *FolderScheduleReply) String() string {
 func (*FolderScheduleReply) ProtoMessage() {}
 
 func (x *FolderScheduleReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5622,7 @@ func (x *FolderScheduleReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderScheduleReply.ProtoReflect.Descriptor instead.
 func (*FolderScheduleReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FolderScheduleReply) GetSchedule() *Schedule {
@@ -5548,7 +5641,7 @@ type FolderSchedulesRequest struct {
 
 func (x *FolderSchedulesRequest) Reset() {
 	*x = FolderSchedulesRequest{}
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5653,7 @@ func (x *FolderSchedulesRequest) String() string {
 func (*FolderSchedulesRequest) ProtoMessage() {}
 
 func (x *FolderSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5666,7 @@ func (x *FolderSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*FolderSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FolderSchedulesRequest) GetAfter() uint64 {
@@ -5593,7 +5686,7 @@ type FolderSchedulesReply struct {
 
 func (x *FolderSchedulesReply) Reset() {
 	*x = FolderSchedulesReply{}
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5605,7 +5698,7 @@ func (x *FolderSchedulesReply) String() string {
 func (*FolderSchedulesReply) ProtoMessage() {}
 
 func (x *FolderSchedulesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5618,7 +5711,7 @@ func (x *FolderSchedulesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderSchedulesReply.ProtoReflect.Descriptor instead.
 func (*FolderSchedulesReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FolderSchedulesReply) GetSchedules() []*Schedule {
@@ -5644,7 +5737,7 @@ type RemoveSnapshotRequest struct {
 
 func (x *RemoveSnapshotRequest) Reset() {
 	*x = RemoveSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5656,7 +5749,7 @@ func (x *RemoveSnapshotRequest) String() string {
 func (*RemoveSnapshotRequest) ProtoMessage() {}
 
 func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5669,7 +5762,7 @@ func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RemoveSnapshotRequest) GetNumber() uint64 {
@@ -5687,7 +5780,7 @@ type RemoveSnapshotReply struct {
 
 func (x *RemoveSnapshotReply) Reset() {
 	*x = RemoveSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5792,7 @@ func (x *RemoveSnapshotReply) String() string {
 func (*RemoveSnapshotReply) ProtoMessage() {}
 
 func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5805,7 @@ func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_proto_rawDescGZIP(), []int{78}
 }
 
 type DiffRequest struct {
@@ -5727,7 +5820,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5832,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5845,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DiffRequest) GetTarget() *Target {
@@ -5795,7 +5888,7 @@ type DiffReply struct {
 
 func (x *DiffReply) Reset() {
 	*x = DiffReply{}
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5807,7 +5900,7 @@ func (x *DiffReply) String() string {
 func (*DiffReply) ProtoMessage() {}
 
 func (x *DiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5820,7 +5913,7 @@ func (x *DiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
 func (*DiffReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DiffReply) GetDifferences() []*Difference {
@@ -5862,7 +5955,7 @@ type Difference struct {
 
 func (x *Difference) Reset() {
 	*x = Difference{}
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +5967,7 @@ func (x *Difference) String() string {
 func (*Difference) ProtoMessage() {}
 
 func (x *Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +5980,7 @@ func (x *Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Difference.ProtoReflect.Descriptor instead.
 func (*Difference) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Difference) GetKind() string {
@@ -5922,7 +6015,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5934,7 +6027,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5947,7 +6040,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RestoreRequest) GetTarget() *Target {
@@ -5983,7 +6076,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6088,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6101,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RestoreReply) GetRestored() uint64 {
@@ -6051,7 +6144,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6156,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6169,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PurgeRequest) GetTarget() *Target {
@@ -6119,7 +6212,7 @@ type PurgeReply struct {
 
 func (x *PurgeReply) Reset() {
 	*x = PurgeReply{}
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6131,7 +6224,7 @@ func (x *PurgeReply) String() string {
 func (*PurgeReply) ProtoMessage() {}
 
 func (x *PurgeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,7 +6237,7 @@ func (x *PurgeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
 func (*PurgeReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PurgeReply) GetSnapshots() uint64 {
@@ -6185,7 +6278,7 @@ type FreeSpaceRequest struct {
 
 func (x *FreeSpaceRequest) Reset() {
 	*x = FreeSpaceRequest{}
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6197,7 +6290,7 @@ func (x *FreeSpaceRequest) String() string {
 func (*FreeSpaceRequest) ProtoMessage() {}
 
 func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6210,7 +6303,7 @@ func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
 func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FreeSpaceRequest) GetKeepNanos() int64 {
@@ -6238,7 +6331,7 @@ type FreeSpaceReply struct {
 
 func (x *FreeSpaceReply) Reset() {
 	*x = FreeSpaceReply{}
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6343,7 @@ func (x *FreeSpaceReply) String() string {
 func (*FreeSpaceReply) ProtoMessage() {}
 
 func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6356,7 @@ func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
 func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FreeSpaceReply) GetSnapshots() uint64 {
@@ -6298,7 +6391,7 @@ type FreeHistoryRequest struct {
 
 func (x *FreeHistoryRequest) Reset() {
 	*x = FreeHistoryRequest{}
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6310,7 +6403,7 @@ func (x *FreeHistoryRequest) String() string {
 func (*FreeHistoryRequest) ProtoMessage() {}
 
 func (x *FreeHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6323,7 +6416,7 @@ func (x *FreeHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeHistoryRequest.ProtoReflect.Descriptor instead.
 func (*FreeHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FreeHistoryRequest) GetTarget() *Target {
@@ -6356,7 +6449,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6461,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6474,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *HistoryRequest) GetLimit() uint32 {
@@ -6402,7 +6495,7 @@ type HistoryReply struct {
 
 func (x *HistoryReply) Reset() {
 	*x = HistoryReply{}
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6414,7 +6507,7 @@ func (x *HistoryReply) String() string {
 func (*HistoryReply) ProtoMessage() {}
 
 func (x *HistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6427,7 +6520,7 @@ func (x *HistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryReply.ProtoReflect.Descriptor instead.
 func (*HistoryReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *HistoryReply) GetAreas() []*HistoryReply_Area {
@@ -6461,7 +6554,7 @@ type LimitHistoryRequest struct {
 
 func (x *LimitHistoryRequest) Reset() {
 	*x = LimitHistoryRequest{}
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6473,7 +6566,7 @@ func (x *LimitHistoryRequest) String() string {
 func (*LimitHistoryRequest) ProtoMessage() {}
 
 func (x *LimitHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6486,7 +6579,7 @@ func (x *LimitHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitHistoryRequest.ProtoReflect.Descriptor instead.
 func (*LimitHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *LimitHistoryRequest) GetTarget() *Target {
@@ -6511,7 +6604,7 @@ type LimitHistoryReply struct {
 
 func (x *LimitHistoryReply) Reset() {
 	*x = LimitHistoryReply{}
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6523,7 +6616,7 @@ func (x *LimitHistoryReply) String() string {
 func (*LimitHistoryReply) ProtoMessage() {}
 
 func (x *LimitHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6536,7 +6629,7 @@ func (x *LimitHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitHistoryReply.ProtoReflect.Descriptor instead.
 func (*LimitHistoryReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_proto_rawDescGZIP(), []int{92}
 }
 
 type HoldSnapshotRequest struct {
@@ -6549,7 +6642,7 @@ type HoldSnapshotRequest struct {
 
 func (x *HoldSnapshotRequest) Reset() {
 	*x = HoldSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6561,7 +6654,7 @@ func (x *HoldSnapshotRequest) String() string {
 func (*HoldSnapshotRequest) ProtoMessage() {}
 
 func (x *HoldSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6574,7 +6667,7 @@ func (x *HoldSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*HoldSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HoldSnapshotRequest) GetNumber() uint64 {
@@ -6599,7 +6692,7 @@ type HoldSnapshotReply struct {
 
 func (x *HoldSnapshotReply) Reset() {
 	*x = HoldSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6611,7 +6704,7 @@ func (x *HoldSnapshotReply) String() string {
 func (*HoldSnapshotReply) ProtoMessage() {}
 
 func (x *HoldSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6624,7 +6717,7 @@ func (x *HoldSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshotReply.ProtoReflect.Descriptor instead.
 func (*HoldSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_proto_rawDescGZIP(), []int{94}
 }
 
 type TrashRule struct {
@@ -6637,7 +6730,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6742,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6755,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -6689,7 +6782,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6794,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6807,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -6739,7 +6832,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6751,7 +6844,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6764,7 +6857,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_proto_rawDescGZIP(), []int{97}
 }
 
 type TrashRequest struct {
@@ -6776,7 +6869,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[97]
+	mi := &file_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6788,7 +6881,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[97]
+	mi := &file_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6801,7 +6894,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -6826,7 +6919,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[98]
+	mi := &file_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +6931,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[98]
+	mi := &file_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +6944,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -6917,7 +7010,7 @@ type RemovalSpan struct {
 
 func (x *RemovalSpan) Reset() {
 	*x = RemovalSpan{}
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6929,7 +7022,7 @@ func (x *RemovalSpan) String() string {
 func (*RemovalSpan) ProtoMessage() {}
 
 func (x *RemovalSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6942,7 +7035,7 @@ func (x *RemovalSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovalSpan.ProtoReflect.Descriptor instead.
 func (*RemovalSpan) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RemovalSpan) GetUid() uint32 {
@@ -7001,7 +7094,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7106,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7119,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -7134,7 +7227,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7239,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7252,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -7203,7 +7296,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7308,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7321,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -7288,7 +7381,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[103]
+	mi := &file_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7300,7 +7393,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[103]
+	mi := &file_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7313,7 +7406,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -7429,7 +7522,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[104]
+	mi := &file_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7441,7 +7534,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[104]
+	mi := &file_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7454,7 +7547,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -7520,7 +7613,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[105]
+	mi := &file_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7532,7 +7625,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[105]
+	mi := &file_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7545,7 +7638,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -7599,7 +7692,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[106]
+	mi := &file_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7611,7 +7704,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[106]
+	mi := &file_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7624,7 +7717,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{106}
+	return file_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -7643,7 +7736,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[107]
+	mi := &file_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7655,7 +7748,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[107]
+	mi := &file_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7668,7 +7761,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{107}
+	return file_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -7691,7 +7784,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[108]
+	mi := &file_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7703,7 +7796,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[108]
+	mi := &file_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +7868,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[109]
+	mi := &file_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7787,7 +7880,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[109]
+	mi := &file_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +8000,7 @@ type UsageReply_Line struct {
 
 func (x *UsageReply_Line) Reset() {
 	*x = UsageReply_Line{}
-	mi := &file_admin_proto_msgTypes[110]
+	mi := &file_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7919,7 +8012,7 @@ func (x *UsageReply_Line) String() string {
 func (*UsageReply_Line) ProtoMessage() {}
 
 func (x *UsageReply_Line) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[110]
+	mi := &file_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7932,7 +8025,7 @@ func (x *UsageReply_Line) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageReply_Line.ProtoReflect.Descriptor instead.
 func (*UsageReply_Line) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37, 0}
+	return file_admin_proto_rawDescGZIP(), []int{38, 0}
 }
 
 func (x *UsageReply_Line) GetParent() uint32 {
@@ -7984,7 +8077,7 @@ type HistoryReply_Area struct {
 
 func (x *HistoryReply_Area) Reset() {
 	*x = HistoryReply_Area{}
-	mi := &file_admin_proto_msgTypes[111]
+	mi := &file_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7996,7 +8089,7 @@ func (x *HistoryReply_Area) String() string {
 func (*HistoryReply_Area) ProtoMessage() {}
 
 func (x *HistoryReply_Area) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[111]
+	mi := &file_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8009,7 +8102,7 @@ func (x *HistoryReply_Area) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryReply_Area.ProtoReflect.Descriptor instead.
 func (*HistoryReply_Area) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{89, 0}
+	return file_admin_proto_rawDescGZIP(), []int{90, 0}
 }
 
 func (x *HistoryReply_Area) GetIno() uint64 {
@@ -8177,7 +8270,7 @@ const file_admin_proto_rawDesc = "" +
 	"mountpoint\x12\x1d\n" +
 	"\n" +
 	"name_bytes\x18\f \x01(\fR\tnameBytes\"\x0f\n" +
-	"\rStatusRequest\"\xfb\x06\n" +
+	"\rStatusRequest\"\xaa\a\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -8209,7 +8302,8 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"time_nanos\x18\x18 \x01(\x03R\ttimeNanos\x12)\n" +
 	"\x05space\x18\x1e \x01(\v2\x13.dfs.admin.v1.SpaceR\x05space\x12(\n" +
-	"\x05mutes\x18\x1f \x03(\v2\x12.dfs.admin.v1.MuteR\x05mutes\"V\n" +
+	"\x05mutes\x18\x1f \x03(\v2\x12.dfs.admin.v1.MuteR\x05mutes\x12-\n" +
+	"\x06copies\x18  \x03(\v2\x15.dfs.admin.v1.CopyAgeR\x06copies\"V\n" +
 	"\aBacklog\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +
@@ -8222,7 +8316,14 @@ const file_admin_proto_rawDesc = "" +
 	"\awaiting\x18\x04 \x01(\x04R\awaiting\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12(\n" +
 	"\x10bytes_per_second\x18\x06 \x01(\x04R\x0ebytesPerSecond\x12\x14\n" +
-	"\x05epoch\x18\a \x01(\x04R\x05epoch\"l\n" +
+	"\x05epoch\x18\a \x01(\x04R\x05epoch\"\x8a\x01\n" +
+	"\aCopyAge\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\x12\x14\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\x12\x1b\n" +
+	"\tage_nanos\x18\x05 \x01(\x03R\bageNanos\x12\x14\n" +
+	"\x05whole\x18\x06 \x01(\bR\x05whole\"l\n" +
 	"\fHealthReason\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
@@ -8809,7 +8910,7 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
 var file_admin_proto_goTypes = []any{
 	(TreeJobRequest_Kind)(0),            // 0: dfs.admin.v1.TreeJobRequest.Kind
 	(SetServerRequest_Change)(0),        // 1: dfs.admin.v1.SetServerRequest.Change
@@ -8838,243 +8939,245 @@ var file_admin_proto_goTypes = []any{
 	(*StatusReply)(nil),                 // 24: dfs.admin.v1.StatusReply
 	(*Backlog)(nil),                     // 25: dfs.admin.v1.Backlog
 	(*Repair)(nil),                      // 26: dfs.admin.v1.Repair
-	(*HealthReason)(nil),                // 27: dfs.admin.v1.HealthReason
-	(*Master)(nil),                      // 28: dfs.admin.v1.Master
-	(*Server)(nil),                      // 29: dfs.admin.v1.Server
-	(*Group)(nil),                       // 30: dfs.admin.v1.Group
-	(*Session)(nil),                     // 31: dfs.admin.v1.Session
-	(*WhereRequest)(nil),                // 32: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),                  // 33: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),                 // 34: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),               // 35: dfs.admin.v1.WhereFragment
-	(*Question)(nil),                    // 36: dfs.admin.v1.Question
-	(*TreeJobRequest)(nil),              // 37: dfs.admin.v1.TreeJobRequest
-	(*TreeJobReply)(nil),                // 38: dfs.admin.v1.TreeJobReply
-	(*OwnJobsRequest)(nil),              // 39: dfs.admin.v1.OwnJobsRequest
-	(*UsageRequest)(nil),                // 40: dfs.admin.v1.UsageRequest
-	(*UsageReply)(nil),                  // 41: dfs.admin.v1.UsageReply
-	(*AddMasterRequest)(nil),            // 42: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),              // 43: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),         // 44: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),           // 45: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),            // 46: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),              // 47: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil),       // 48: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),         // 49: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),               // 50: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),                 // 51: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),                     // 52: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),            // 53: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),              // 54: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),               // 55: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),                  // 56: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),                // 57: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),                  // 58: dfs.admin.v1.CheckReply
-	(*Finding)(nil),                     // 59: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),                // 60: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),                  // 61: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),                 // 62: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),                   // 63: dfs.admin.v1.JobsReply
-	(*Job)(nil),                         // 64: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),             // 65: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),               // 66: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),           // 67: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),             // 68: dfs.admin.v1.ControlJobReply
-	(*Target)(nil),                      // 69: dfs.admin.v1.Target
-	(*Snapshot)(nil),                    // 70: dfs.admin.v1.Snapshot
-	(*SnapshotsRequest)(nil),            // 71: dfs.admin.v1.SnapshotsRequest
-	(*SnapshotsReply)(nil),              // 72: dfs.admin.v1.SnapshotsReply
-	(*CreateSnapshotRequest)(nil),       // 73: dfs.admin.v1.CreateSnapshotRequest
-	(*CreateFolderSnapshotRequest)(nil), // 74: dfs.admin.v1.CreateFolderSnapshotRequest
-	(*Schedule)(nil),                    // 75: dfs.admin.v1.Schedule
-	(*FolderScheduleRequest)(nil),       // 76: dfs.admin.v1.FolderScheduleRequest
-	(*FolderScheduleReply)(nil),         // 77: dfs.admin.v1.FolderScheduleReply
-	(*FolderSchedulesRequest)(nil),      // 78: dfs.admin.v1.FolderSchedulesRequest
-	(*FolderSchedulesReply)(nil),        // 79: dfs.admin.v1.FolderSchedulesReply
-	(*RemoveSnapshotRequest)(nil),       // 80: dfs.admin.v1.RemoveSnapshotRequest
-	(*RemoveSnapshotReply)(nil),         // 81: dfs.admin.v1.RemoveSnapshotReply
-	(*DiffRequest)(nil),                 // 82: dfs.admin.v1.DiffRequest
-	(*DiffReply)(nil),                   // 83: dfs.admin.v1.DiffReply
-	(*Difference)(nil),                  // 84: dfs.admin.v1.Difference
-	(*RestoreRequest)(nil),              // 85: dfs.admin.v1.RestoreRequest
-	(*RestoreReply)(nil),                // 86: dfs.admin.v1.RestoreReply
-	(*PurgeRequest)(nil),                // 87: dfs.admin.v1.PurgeRequest
-	(*PurgeReply)(nil),                  // 88: dfs.admin.v1.PurgeReply
-	(*FreeSpaceRequest)(nil),            // 89: dfs.admin.v1.FreeSpaceRequest
-	(*FreeSpaceReply)(nil),              // 90: dfs.admin.v1.FreeSpaceReply
-	(*FreeHistoryRequest)(nil),          // 91: dfs.admin.v1.FreeHistoryRequest
-	(*HistoryRequest)(nil),              // 92: dfs.admin.v1.HistoryRequest
-	(*HistoryReply)(nil),                // 93: dfs.admin.v1.HistoryReply
-	(*LimitHistoryRequest)(nil),         // 94: dfs.admin.v1.LimitHistoryRequest
-	(*LimitHistoryReply)(nil),           // 95: dfs.admin.v1.LimitHistoryReply
-	(*HoldSnapshotRequest)(nil),         // 96: dfs.admin.v1.HoldSnapshotRequest
-	(*HoldSnapshotReply)(nil),           // 97: dfs.admin.v1.HoldSnapshotReply
-	(*TrashRule)(nil),                   // 98: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),             // 99: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),               // 100: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),                // 101: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),                  // 102: dfs.admin.v1.TrashReply
-	(*RemovalSpan)(nil),                 // 103: dfs.admin.v1.RemovalSpan
-	(*Trashed)(nil),                     // 104: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),              // 105: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),                // 106: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                       // 107: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),             // 108: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),               // 109: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),               // 110: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),                 // 111: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),              // 112: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),        // 113: dfs.admin.v1.WatchReply.Operation
-	(*UsageReply_Line)(nil),             // 114: dfs.admin.v1.UsageReply.Line
-	(*HistoryReply_Area)(nil),           // 115: dfs.admin.v1.HistoryReply.Area
+	(*CopyAge)(nil),                     // 27: dfs.admin.v1.CopyAge
+	(*HealthReason)(nil),                // 28: dfs.admin.v1.HealthReason
+	(*Master)(nil),                      // 29: dfs.admin.v1.Master
+	(*Server)(nil),                      // 30: dfs.admin.v1.Server
+	(*Group)(nil),                       // 31: dfs.admin.v1.Group
+	(*Session)(nil),                     // 32: dfs.admin.v1.Session
+	(*WhereRequest)(nil),                // 33: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),                  // 34: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),                 // 35: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),               // 36: dfs.admin.v1.WhereFragment
+	(*Question)(nil),                    // 37: dfs.admin.v1.Question
+	(*TreeJobRequest)(nil),              // 38: dfs.admin.v1.TreeJobRequest
+	(*TreeJobReply)(nil),                // 39: dfs.admin.v1.TreeJobReply
+	(*OwnJobsRequest)(nil),              // 40: dfs.admin.v1.OwnJobsRequest
+	(*UsageRequest)(nil),                // 41: dfs.admin.v1.UsageRequest
+	(*UsageReply)(nil),                  // 42: dfs.admin.v1.UsageReply
+	(*AddMasterRequest)(nil),            // 43: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),              // 44: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),         // 45: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),           // 46: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),            // 47: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),              // 48: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil),       // 49: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),         // 50: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),               // 51: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),                 // 52: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),                     // 53: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),            // 54: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),              // 55: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),               // 56: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),                  // 57: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),                // 58: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),                  // 59: dfs.admin.v1.CheckReply
+	(*Finding)(nil),                     // 60: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),                // 61: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),                  // 62: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),                 // 63: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),                   // 64: dfs.admin.v1.JobsReply
+	(*Job)(nil),                         // 65: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),             // 66: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),               // 67: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),           // 68: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),             // 69: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                      // 70: dfs.admin.v1.Target
+	(*Snapshot)(nil),                    // 71: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),            // 72: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),              // 73: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil),       // 74: dfs.admin.v1.CreateSnapshotRequest
+	(*CreateFolderSnapshotRequest)(nil), // 75: dfs.admin.v1.CreateFolderSnapshotRequest
+	(*Schedule)(nil),                    // 76: dfs.admin.v1.Schedule
+	(*FolderScheduleRequest)(nil),       // 77: dfs.admin.v1.FolderScheduleRequest
+	(*FolderScheduleReply)(nil),         // 78: dfs.admin.v1.FolderScheduleReply
+	(*FolderSchedulesRequest)(nil),      // 79: dfs.admin.v1.FolderSchedulesRequest
+	(*FolderSchedulesReply)(nil),        // 80: dfs.admin.v1.FolderSchedulesReply
+	(*RemoveSnapshotRequest)(nil),       // 81: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),         // 82: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),                 // 83: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),                   // 84: dfs.admin.v1.DiffReply
+	(*Difference)(nil),                  // 85: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),              // 86: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),                // 87: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),                // 88: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),                  // 89: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),            // 90: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),              // 91: dfs.admin.v1.FreeSpaceReply
+	(*FreeHistoryRequest)(nil),          // 92: dfs.admin.v1.FreeHistoryRequest
+	(*HistoryRequest)(nil),              // 93: dfs.admin.v1.HistoryRequest
+	(*HistoryReply)(nil),                // 94: dfs.admin.v1.HistoryReply
+	(*LimitHistoryRequest)(nil),         // 95: dfs.admin.v1.LimitHistoryRequest
+	(*LimitHistoryReply)(nil),           // 96: dfs.admin.v1.LimitHistoryReply
+	(*HoldSnapshotRequest)(nil),         // 97: dfs.admin.v1.HoldSnapshotRequest
+	(*HoldSnapshotReply)(nil),           // 98: dfs.admin.v1.HoldSnapshotReply
+	(*TrashRule)(nil),                   // 99: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),             // 100: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),               // 101: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),                // 102: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),                  // 103: dfs.admin.v1.TrashReply
+	(*RemovalSpan)(nil),                 // 104: dfs.admin.v1.RemovalSpan
+	(*Trashed)(nil),                     // 105: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),              // 106: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),                // 107: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                       // 108: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),             // 109: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),               // 110: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),               // 111: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),                 // 112: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),              // 113: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),        // 114: dfs.admin.v1.WatchReply.Operation
+	(*UsageReply_Line)(nil),             // 115: dfs.admin.v1.UsageReply.Line
+	(*HistoryReply_Area)(nil),           // 116: dfs.admin.v1.HistoryReply.Area
 }
 var file_admin_proto_depIdxs = []int32{
-	27,  // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
+	28,  // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
 	12,  // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
-	69,  // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
-	31,  // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	112, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	113, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	70,  // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
+	32,  // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
+	113, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	114, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
 	22,  // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
-	27,  // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
-	28,  // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
-	29,  // 9: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
-	30,  // 10: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
-	31,  // 11: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
+	28,  // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
+	29,  // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
+	30,  // 9: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
+	31,  // 10: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
+	32,  // 11: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
 	26,  // 12: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
 	25,  // 13: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
 	13,  // 14: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
 	9,   // 15: dfs.admin.v1.StatusReply.space:type_name -> dfs.admin.v1.Space
 	8,   // 16: dfs.admin.v1.StatusReply.mutes:type_name -> dfs.admin.v1.Mute
-	13,  // 17: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
-	34,  // 18: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
-	35,  // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
-	32,  // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
-	71,  // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	101, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	105, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	110, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
-	37,  // 25: dfs.admin.v1.Question.tree_job:type_name -> dfs.admin.v1.TreeJobRequest
-	40,  // 26: dfs.admin.v1.Question.usage:type_name -> dfs.admin.v1.UsageRequest
-	39,  // 27: dfs.admin.v1.Question.own_jobs:type_name -> dfs.admin.v1.OwnJobsRequest
-	67,  // 28: dfs.admin.v1.Question.control_job:type_name -> dfs.admin.v1.ControlJobRequest
-	0,   // 29: dfs.admin.v1.TreeJobRequest.kind:type_name -> dfs.admin.v1.TreeJobRequest.Kind
-	64,  // 30: dfs.admin.v1.TreeJobReply.job:type_name -> dfs.admin.v1.Job
-	114, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
-	1,   // 32: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
-	52,  // 33: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
-	59,  // 34: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
-	64,  // 35: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
-	2,   // 36: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	69,  // 37: dfs.admin.v1.SnapshotsRequest.target:type_name -> dfs.admin.v1.Target
-	70,  // 38: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
-	73,  // 39: dfs.admin.v1.CreateFolderSnapshotRequest.snapshot:type_name -> dfs.admin.v1.CreateSnapshotRequest
-	75,  // 40: dfs.admin.v1.FolderScheduleRequest.set:type_name -> dfs.admin.v1.Schedule
-	75,  // 41: dfs.admin.v1.FolderScheduleReply.schedule:type_name -> dfs.admin.v1.Schedule
-	75,  // 42: dfs.admin.v1.FolderSchedulesReply.schedules:type_name -> dfs.admin.v1.Schedule
-	69,  // 43: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
-	84,  // 44: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
-	69,  // 45: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
-	69,  // 46: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	69,  // 47: dfs.admin.v1.FreeHistoryRequest.target:type_name -> dfs.admin.v1.Target
-	115, // 48: dfs.admin.v1.HistoryReply.areas:type_name -> dfs.admin.v1.HistoryReply.Area
-	69,  // 49: dfs.admin.v1.LimitHistoryRequest.target:type_name -> dfs.admin.v1.Target
-	98,  // 50: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	98,  // 51: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	104, // 52: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	104, // 53: dfs.admin.v1.TrashReply.unseen:type_name -> dfs.admin.v1.Trashed
-	103, // 54: dfs.admin.v1.TrashReply.spans:type_name -> dfs.admin.v1.RemovalSpan
-	103, // 55: dfs.admin.v1.UntrashRequest.span:type_name -> dfs.admin.v1.RemovalSpan
-	3,   // 56: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	3,   // 57: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	107, // 58: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	107, // 59: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	13,  // 60: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	23,  // 61: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	32,  // 62: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	20,  // 63: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	42,  // 64: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	44,  // 65: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	46,  // 66: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	48,  // 67: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	50,  // 68: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	53,  // 69: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	55,  // 70: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	62,  // 71: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	65,  // 72: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	67,  // 73: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	37,  // 74: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
-	40,  // 75: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
-	60,  // 76: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	57,  // 77: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	71,  // 78: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	73,  // 79: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	74,  // 80: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
-	76,  // 81: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
-	78,  // 82: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
-	80,  // 83: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	82,  // 84: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	85,  // 85: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	87,  // 86: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	89,  // 87: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	91,  // 88: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
-	92,  // 89: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
-	94,  // 90: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
-	96,  // 91: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
-	99,  // 92: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	108, // 93: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	110, // 94: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	18,  // 95: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	10,  // 96: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	14,  // 97: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	16,  // 98: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	4,   // 99: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	6,   // 100: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	24,  // 101: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	33,  // 102: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	21,  // 103: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	43,  // 104: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	45,  // 105: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	47,  // 106: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	49,  // 107: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	51,  // 108: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	54,  // 109: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	56,  // 110: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	63,  // 111: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	66,  // 112: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	68,  // 113: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	38,  // 114: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
-	41,  // 115: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
-	61,  // 116: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	58,  // 117: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	72,  // 118: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	70,  // 119: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	70,  // 120: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
-	77,  // 121: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
-	79,  // 122: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
-	81,  // 123: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	83,  // 124: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	86,  // 125: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	88,  // 126: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	90,  // 127: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	90,  // 128: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
-	93,  // 129: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
-	95,  // 130: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
-	97,  // 131: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
-	100, // 132: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	109, // 133: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	111, // 134: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	19,  // 135: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	11,  // 136: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	15,  // 137: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	17,  // 138: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	5,   // 139: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	7,   // 140: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	101, // [101:141] is the sub-list for method output_type
-	61,  // [61:101] is the sub-list for method input_type
-	61,  // [61:61] is the sub-list for extension type_name
-	61,  // [61:61] is the sub-list for extension extendee
-	0,   // [0:61] is the sub-list for field type_name
+	27,  // 17: dfs.admin.v1.StatusReply.copies:type_name -> dfs.admin.v1.CopyAge
+	13,  // 18: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
+	35,  // 19: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
+	36,  // 20: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
+	33,  // 21: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
+	72,  // 22: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
+	102, // 23: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	106, // 24: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	111, // 25: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	38,  // 26: dfs.admin.v1.Question.tree_job:type_name -> dfs.admin.v1.TreeJobRequest
+	41,  // 27: dfs.admin.v1.Question.usage:type_name -> dfs.admin.v1.UsageRequest
+	40,  // 28: dfs.admin.v1.Question.own_jobs:type_name -> dfs.admin.v1.OwnJobsRequest
+	68,  // 29: dfs.admin.v1.Question.control_job:type_name -> dfs.admin.v1.ControlJobRequest
+	0,   // 30: dfs.admin.v1.TreeJobRequest.kind:type_name -> dfs.admin.v1.TreeJobRequest.Kind
+	65,  // 31: dfs.admin.v1.TreeJobReply.job:type_name -> dfs.admin.v1.Job
+	115, // 32: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
+	1,   // 33: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
+	53,  // 34: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
+	60,  // 35: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
+	65,  // 36: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
+	2,   // 37: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
+	70,  // 38: dfs.admin.v1.SnapshotsRequest.target:type_name -> dfs.admin.v1.Target
+	71,  // 39: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	74,  // 40: dfs.admin.v1.CreateFolderSnapshotRequest.snapshot:type_name -> dfs.admin.v1.CreateSnapshotRequest
+	76,  // 41: dfs.admin.v1.FolderScheduleRequest.set:type_name -> dfs.admin.v1.Schedule
+	76,  // 42: dfs.admin.v1.FolderScheduleReply.schedule:type_name -> dfs.admin.v1.Schedule
+	76,  // 43: dfs.admin.v1.FolderSchedulesReply.schedules:type_name -> dfs.admin.v1.Schedule
+	70,  // 44: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	85,  // 45: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	70,  // 46: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	70,  // 47: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	70,  // 48: dfs.admin.v1.FreeHistoryRequest.target:type_name -> dfs.admin.v1.Target
+	116, // 49: dfs.admin.v1.HistoryReply.areas:type_name -> dfs.admin.v1.HistoryReply.Area
+	70,  // 50: dfs.admin.v1.LimitHistoryRequest.target:type_name -> dfs.admin.v1.Target
+	99,  // 51: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	99,  // 52: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	105, // 53: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	105, // 54: dfs.admin.v1.TrashReply.unseen:type_name -> dfs.admin.v1.Trashed
+	104, // 55: dfs.admin.v1.TrashReply.spans:type_name -> dfs.admin.v1.RemovalSpan
+	104, // 56: dfs.admin.v1.UntrashRequest.span:type_name -> dfs.admin.v1.RemovalSpan
+	3,   // 57: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	3,   // 58: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	108, // 59: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	108, // 60: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	13,  // 61: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	23,  // 62: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	33,  // 63: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	20,  // 64: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	43,  // 65: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	45,  // 66: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	47,  // 67: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	49,  // 68: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	51,  // 69: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	54,  // 70: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	56,  // 71: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	63,  // 72: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	66,  // 73: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	68,  // 74: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	38,  // 75: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
+	41,  // 76: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
+	61,  // 77: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	58,  // 78: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	72,  // 79: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	74,  // 80: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	75,  // 81: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	77,  // 82: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	79,  // 83: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	81,  // 84: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	83,  // 85: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	86,  // 86: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	88,  // 87: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	90,  // 88: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	92,  // 89: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
+	93,  // 90: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
+	95,  // 91: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
+	97,  // 92: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
+	100, // 93: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	109, // 94: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	111, // 95: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	18,  // 96: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	10,  // 97: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	14,  // 98: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	16,  // 99: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	4,   // 100: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	6,   // 101: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	24,  // 102: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	34,  // 103: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	21,  // 104: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	44,  // 105: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	46,  // 106: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	48,  // 107: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	50,  // 108: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	52,  // 109: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	55,  // 110: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	57,  // 111: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	64,  // 112: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	67,  // 113: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	69,  // 114: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	39,  // 115: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
+	42,  // 116: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
+	62,  // 117: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	59,  // 118: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	73,  // 119: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	71,  // 120: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	71,  // 121: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	78,  // 122: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	80,  // 123: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	82,  // 124: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	84,  // 125: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	87,  // 126: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	89,  // 127: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	91,  // 128: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	91,  // 129: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
+	94,  // 130: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
+	96,  // 131: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
+	98,  // 132: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
+	101, // 133: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	110, // 134: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	112, // 135: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	19,  // 136: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	11,  // 137: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	15,  // 138: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	17,  // 139: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	5,   // 140: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	7,   // 141: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	102, // [102:142] is the sub-list for method output_type
+	62,  // [62:102] is the sub-list for method input_type
+	62,  // [62:62] is the sub-list for extension type_name
+	62,  // [62:62] is the sub-list for extension extendee
+	0,   // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -9083,7 +9186,7 @@ func file_admin_proto_init() {
 		return
 	}
 	file_admin_proto_msgTypes[15].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[32].OneofWrappers = []any{
+	file_admin_proto_msgTypes[33].OneofWrappers = []any{
 		(*Question_Where)(nil),
 		(*Question_Snapshots)(nil),
 		(*Question_Trash)(nil),
@@ -9095,17 +9198,17 @@ func file_admin_proto_init() {
 		(*Question_ControlJob)(nil),
 		(*Question_Delta)(nil),
 	}
-	file_admin_proto_msgTypes[37].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[104].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[108].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[38].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[105].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[109].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[110].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   112,
+			NumMessages:   113,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -965,7 +965,7 @@ type Origin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Folder        uint64                 `protobuf:"varint,2,opt,name=folder,proto3" json:"folder,omitempty"`
-	Restores      uint64                 `protobuf:"varint,3,opt,name=restores,proto3" json:"restores,omitempty"` // of the cluster's metadata
+	Restores      uint64                 `protobuf:"varint,3,opt,name=restores,proto3" json:"restores,omitempty"` // changes with each restore of the cluster's metadata; 0: none is known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1091,26 +1091,30 @@ func (x *Snapshot) GetFinal() bool {
 
 // Copy is also the value of an entry.
 type Copy struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
-	Kind           Copy_Kind              `protobuf:"varint,2,opt,name=kind,proto3,enum=dfs.mirror.v1.Copy_Kind" json:"kind,omitempty"`
-	Folder         uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
-	Path           []byte                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"` // of the folder
-	Plan           *Plan                  `protobuf:"bytes,5,opt,name=plan,proto3" json:"plan,omitempty"`
-	AddedNanos     int64                  `protobuf:"varint,6,opt,name=added_nanos,json=addedNanos,proto3" json:"added_nanos,omitempty"`
-	Paused         bool                   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
-	Fence          Copy_Fence             `protobuf:"varint,8,opt,name=fence,proto3,enum=dfs.mirror.v1.Copy_Fence" json:"fence,omitempty"`
-	Orders         *Orders                `protobuf:"bytes,9,opt,name=orders,proto3" json:"orders,omitempty"`
-	PromoteAtNanos int64                  `protobuf:"varint,10,opt,name=promote_at_nanos,json=promoteAtNanos,proto3" json:"promote_at_nanos,omitempty"` // 0: the newest state
-	State          *State                 `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"`
-	Worker         uint64                 `protobuf:"varint,12,opt,name=worker,proto3" json:"worker,omitempty"`                                                                          // a session
-	Sealed         map[string][]byte      `protobuf:"bytes,13,rep,name=sealed,proto3" json:"sealed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Secrets, by authority; under the empty name in clear. No reply has it
-	Areas          []uint64               `protobuf:"varint,14,rep,packed,name=areas,proto3" json:"areas,omitempty"`                                                                     // that may have snapshots which it holds
-	FencedAfter    uint64                 `protobuf:"varint,15,opt,name=fenced_after,json=fencedAfter,proto3" json:"fenced_after,omitempty"`                                             // the last snapshot before the fence closed
-	Progress       *Progress              `protobuf:"bytes,16,opt,name=progress,proto3" json:"progress,omitempty"`                                                                       // of a running worker; never stored
-	Late           bool                   `protobuf:"varint,17,opt,name=late,proto3" json:"late,omitempty"`                                                                              // never stored
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind          Copy_Kind              `protobuf:"varint,2,opt,name=kind,proto3,enum=dfs.mirror.v1.Copy_Kind" json:"kind,omitempty"`
+	Folder        uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
+	Path          []byte                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"` // of the folder
+	Plan          *Plan                  `protobuf:"bytes,5,opt,name=plan,proto3" json:"plan,omitempty"`
+	AddedNanos    int64                  `protobuf:"varint,6,opt,name=added_nanos,json=addedNanos,proto3" json:"added_nanos,omitempty"`
+	Paused        bool                   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	Fence         Copy_Fence             `protobuf:"varint,8,opt,name=fence,proto3,enum=dfs.mirror.v1.Copy_Fence" json:"fence,omitempty"`
+	Orders        *Orders                `protobuf:"bytes,9,opt,name=orders,proto3" json:"orders,omitempty"`
+	PromoteTo     uint64                 `protobuf:"varint,10,opt,name=promote_to,json=promoteTo,proto3" json:"promote_to,omitempty"` // a snapshot; 0: the newest
+	State         *State                 `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"`
+	Worker        uint64                 `protobuf:"varint,12,opt,name=worker,proto3" json:"worker,omitempty"`                                                                          // a session
+	Sealed        map[string][]byte      `protobuf:"bytes,13,rep,name=sealed,proto3" json:"sealed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Secrets, by authority; under the empty name in clear. No reply has it
+	Areas         []uint64               `protobuf:"varint,14,rep,packed,name=areas,proto3" json:"areas,omitempty"`                                                                     // that may have snapshots which it holds
+	FencedAfter   uint64                 `protobuf:"varint,15,opt,name=fenced_after,json=fencedAfter,proto3" json:"fenced_after,omitempty"`                                             // the last snapshot before the fence closed
+	Progress      *Progress              `protobuf:"bytes,16,opt,name=progress,proto3" json:"progress,omitempty"`                                                                       // of a running worker; never stored
+	Late          bool                   `protobuf:"varint,17,opt,name=late,proto3" json:"late,omitempty"`                                                                              // never stored
+	Attended      bool                   `protobuf:"varint,21,opt,name=attended,proto3" json:"attended,omitempty"`                                                                      // its worker is alive; never stored
+	Certificate   uint64                 `protobuf:"fixed64,18,opt,name=certificate,proto3" json:"certificate,omitempty"`                                                               // of a source: that of the mirror, which has the same id in its own cluster
+	Serial        uint64                 `protobuf:"varint,20,opt,name=serial,proto3" json:"serial,omitempty"`                                                                          // of the worker's last state
+	HeldNanos     int64                  `protobuf:"varint,19,opt,name=held_nanos,json=heldNanos,proto3" json:"held_nanos,omitempty"`                                                   // see HoldRequest.advanced
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Copy) Reset() {
@@ -1206,9 +1210,9 @@ func (x *Copy) GetOrders() *Orders {
 	return nil
 }
 
-func (x *Copy) GetPromoteAtNanos() int64 {
+func (x *Copy) GetPromoteTo() uint64 {
 	if x != nil {
-		return x.PromoteAtNanos
+		return x.PromoteTo
 	}
 	return 0
 }
@@ -1260,6 +1264,34 @@ func (x *Copy) GetLate() bool {
 		return x.Late
 	}
 	return false
+}
+
+func (x *Copy) GetAttended() bool {
+	if x != nil {
+		return x.Attended
+	}
+	return false
+}
+
+func (x *Copy) GetCertificate() uint64 {
+	if x != nil {
+		return x.Certificate
+	}
+	return 0
+}
+
+func (x *Copy) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *Copy) GetHeldNanos() int64 {
+	if x != nil {
+		return x.HeldNanos
+	}
+	return 0
 }
 
 type Plan struct {
@@ -1461,6 +1493,7 @@ type Orders struct {
 	Verifies      uint64                 `protobuf:"varint,2,opt,name=verifies,proto3" json:"verifies,omitempty"`
 	Promotes      uint64                 `protobuf:"varint,3,opt,name=promotes,proto3" json:"promotes,omitempty"`
 	Accepts       uint64                 `protobuf:"varint,4,opt,name=accepts,proto3" json:"accepts,omitempty"` // of another origin, or another repository
+	Edits         uint64                 `protobuf:"varint,5,opt,name=edits,proto3" json:"edits,omitempty"`     // of the plan or the secrets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1523,6 +1556,13 @@ func (x *Orders) GetAccepts() uint64 {
 	return 0
 }
 
+func (x *Orders) GetEdits() uint64 {
+	if x != nil {
+		return x.Edits
+	}
+	return 0
+}
+
 // State is what the worker knows.
 type State struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1542,10 +1582,17 @@ type State struct {
 	Error         string                 `protobuf:"bytes,14,opt,name=error,proto3" json:"error,omitempty"` // of the last try
 	Last          *Progress              `protobuf:"bytes,15,opt,name=last,proto3" json:"last,omitempty"`   // of the last round
 	VerifiedNanos int64                  `protobuf:"varint,16,opt,name=verified_nanos,json=verifiedNanos,proto3" json:"verified_nanos,omitempty"`
-	Differs       string                 `protobuf:"bytes,17,opt,name=differs,proto3" json:"differs,omitempty"`    // what the last verification found
-	Doubted       bool                   `protobuf:"varint,18,opt,name=doubted,proto3" json:"doubted,omitempty"`   // the next round compares everything
-	Note          string                 `protobuf:"bytes,19,opt,name=note,proto3" json:"note,omitempty"`          // for the admin
-	Failures      uint32                 `protobuf:"varint,20,opt,name=failures,proto3" json:"failures,omitempty"` // in a row
+	Differs       string                 `protobuf:"bytes,17,opt,name=differs,proto3" json:"differs,omitempty"`                            // what the last verification found
+	Doubted       bool                   `protobuf:"varint,18,opt,name=doubted,proto3" json:"doubted,omitempty"`                           // the next round compares everything
+	Note          string                 `protobuf:"bytes,19,opt,name=note,proto3" json:"note,omitempty"`                                  // for the admin
+	Failures      uint32                 `protobuf:"varint,20,opt,name=failures,proto3" json:"failures,omitempty"`                         // in a row
+	VerifyError   string                 `protobuf:"bytes,21,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why the last verification has no result
+	Verifying     uint64                 `protobuf:"varint,22,opt,name=verifying,proto3" json:"verifying,omitempty"`                       // of a mirror: the snapshot that is being verified
+	Spared        uint64                 `protobuf:"varint,23,opt,name=spared,proto3" json:"spared,omitempty"`                             // of a mirror: the snapshot before a round that replaced much. It stays until an ACCEPT
+	Size          int64                  `protobuf:"varint,24,opt,name=size,proto3" json:"size,omitempty"`                                 // of a mirror: bytes, roughly
+	Settings      []byte                 `protobuf:"bytes,25,opt,name=settings,proto3" json:"settings,omitempty"`                          // their hash
+	Replaces      uint64                 `protobuf:"fixed64,26,opt,name=replaces,proto3" json:"replaces,omitempty"`                        // after a rejoin: the mirror that followed this folder
+	SnapshotName  string                 `protobuf:"bytes,27,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1720,6 +1767,55 @@ func (x *State) GetFailures() uint32 {
 	return 0
 }
 
+func (x *State) GetVerifyError() string {
+	if x != nil {
+		return x.VerifyError
+	}
+	return ""
+}
+
+func (x *State) GetVerifying() uint64 {
+	if x != nil {
+		return x.Verifying
+	}
+	return 0
+}
+
+func (x *State) GetSpared() uint64 {
+	if x != nil {
+		return x.Spared
+	}
+	return 0
+}
+
+func (x *State) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *State) GetSettings() []byte {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *State) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *State) GetSnapshotName() string {
+	if x != nil {
+		return x.SnapshotName
+	}
+	return ""
+}
+
 type Round struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            *Snapshot              `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
@@ -1727,6 +1823,7 @@ type Round struct {
 	Of            []byte                 `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`            // hash of all that decides which records the source sends
 	Records       uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"` // that are durable at the target
 	Off           int64                  `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`         // in the next one
+	Tries         uint32                 `protobuf:"varint,6,opt,name=tries,proto3" json:"tries,omitempty"`     // since the last progress
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1792,6 +1889,13 @@ func (x *Round) GetRecords() uint64 {
 func (x *Round) GetOff() int64 {
 	if x != nil {
 		return x.Off
+	}
+	return 0
+}
+
+func (x *Round) GetTries() uint32 {
+	if x != nil {
+		return x.Tries
 	}
 	return 0
 }
@@ -1882,15 +1986,18 @@ func (x *Progress) GetNanos() int64 {
 
 type HoldRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Copy          uint64                 `protobuf:"fixed64,1,opt,name=copy,proto3" json:"copy,omitempty"` // of a caller with the role mirror, its certificate counts
-	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`   // of a mirror's folder, for the first call
-	EveryNanos    int64                  `protobuf:"varint,3,opt,name=every_nanos,json=everyNanos,proto3" json:"every_nanos,omitempty"`
-	Keep          []uint64               `protobuf:"varint,4,rep,packed,name=keep,proto3" json:"keep,omitempty"` // at most two of its snapshots stay
-	Create        uint64                 `protobuf:"varint,5,opt,name=create,proto3" json:"create,omitempty"`    // a nonce for a new one; 0: none
-	Whole         uint64                 `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`      // the target has this one by now
-	Worker        uint64                 `protobuf:"varint,7,opt,name=worker,proto3" json:"worker,omitempty"`    // its session at the target. An earlier worker removes nothing
-	Settings      bool                   `protobuf:"varint,8,opt,name=settings,proto3" json:"settings,omitempty"`
-	End           bool                   `protobuf:"varint,9,opt,name=end,proto3" json:"end,omitempty"` // the mirror follows no more
+	Copy          uint64                 `protobuf:"fixed64,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	Follows       bool                   `protobuf:"varint,2,opt,name=follows,proto3" json:"follows,omitempty"` // the copy is a mirror in another cluster
+	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`        // of its source, within the caller's folder
+	EveryNanos    int64                  `protobuf:"varint,4,opt,name=every_nanos,json=everyNanos,proto3" json:"every_nanos,omitempty"`
+	Host          string                 `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	Worker        uint64                 `protobuf:"varint,6,opt,name=worker,proto3" json:"worker,omitempty"`    // its session. An earlier worker is refused
+	Keep          []uint64               `protobuf:"varint,7,rep,packed,name=keep,proto3" json:"keep,omitempty"` // its other snapshots go. With the new one, it may have three
+	Create        uint64                 `protobuf:"varint,8,opt,name=create,proto3" json:"create,omitempty"`    // a nonce for a new one; 0: none
+	Whole         uint64                 `protobuf:"varint,9,opt,name=whole,proto3" json:"whole,omitempty"`      // the mirror has this one by now
+	Settings      bool                   `protobuf:"varint,10,opt,name=settings,proto3" json:"settings,omitempty"`
+	Look          bool                   `protobuf:"varint,11,opt,name=look,proto3" json:"look,omitempty"`         // change nothing
+	Advanced      bool                   `protobuf:"varint,12,opt,name=advanced,proto3" json:"advanced,omitempty"` // a round has ended, or a long one has gone on. Without that, the snapshots expire
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1932,6 +2039,13 @@ func (x *HoldRequest) GetCopy() uint64 {
 	return 0
 }
 
+func (x *HoldRequest) GetFollows() bool {
+	if x != nil {
+		return x.Follows
+	}
+	return false
+}
+
 func (x *HoldRequest) GetPath() []byte {
 	if x != nil {
 		return x.Path
@@ -1942,6 +2056,20 @@ func (x *HoldRequest) GetPath() []byte {
 func (x *HoldRequest) GetEveryNanos() int64 {
 	if x != nil {
 		return x.EveryNanos
+	}
+	return 0
+}
+
+func (x *HoldRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *HoldRequest) GetWorker() uint64 {
+	if x != nil {
+		return x.Worker
 	}
 	return 0
 }
@@ -1967,13 +2095,6 @@ func (x *HoldRequest) GetWhole() uint64 {
 	return 0
 }
 
-func (x *HoldRequest) GetWorker() uint64 {
-	if x != nil {
-		return x.Worker
-	}
-	return 0
-}
-
 func (x *HoldRequest) GetSettings() bool {
 	if x != nil {
 		return x.Settings
@@ -1981,9 +2102,16 @@ func (x *HoldRequest) GetSettings() bool {
 	return false
 }
 
-func (x *HoldRequest) GetEnd() bool {
+func (x *HoldRequest) GetLook() bool {
 	if x != nil {
-		return x.End
+		return x.Look
+	}
+	return false
+}
+
+func (x *HoldRequest) GetAdvanced() bool {
+	if x != nil {
+		return x.Advanced
 	}
 	return false
 }
@@ -1993,9 +2121,10 @@ type HoldReply struct {
 	Origin        *Origin                `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
 	Created       *Snapshot              `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
 	Kept          []uint64               `protobuf:"varint,3,rep,packed,name=kept,proto3" json:"kept,omitempty"` // those of keep that exist
-	Settings      *Settings              `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
-	Promoted      *State                 `protobuf:"bytes,5,opt,name=promoted,proto3" json:"promoted,omitempty"` // if the folder was a mirror: its last state
+	Settings      []byte                 `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"` // Settings
+	Promoted      *Copy                  `protobuf:"bytes,5,opt,name=promoted,proto3" json:"promoted,omitempty"` // if the folder was a mirror: its id, and what it had copied last
 	Path          []byte                 `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
+	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"` // from this snapshot on, the folder is read-only; 0: it is not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2051,14 +2180,14 @@ func (x *HoldReply) GetKept() []uint64 {
 	return nil
 }
 
-func (x *HoldReply) GetSettings() *Settings {
+func (x *HoldReply) GetSettings() []byte {
 	if x != nil {
 		return x.Settings
 	}
 	return nil
 }
 
-func (x *HoldReply) GetPromoted() *State {
+func (x *HoldReply) GetPromoted() *Copy {
 	if x != nil {
 		return x.Promoted
 	}
@@ -2070,6 +2199,13 @@ func (x *HoldReply) GetPath() []byte {
 		return x.Path
 	}
 	return nil
+}
+
+func (x *HoldReply) GetDemotedAt() uint64 {
+	if x != nil {
+		return x.DemotedAt
+	}
+	return 0
 }
 
 // Settings is what no snapshot has of a tree. Paths are relative to its top.
@@ -2207,7 +2343,6 @@ type ListReply struct {
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	NowNanos      int64                  `protobuf:"varint,3,opt,name=now_nanos,json=nowNanos,proto3" json:"now_nanos,omitempty"`
 	Unattended    bool                   `protobuf:"varint,4,opt,name=unattended,proto3" json:"unattended,omitempty"` // no dfs-mirror runs
-	Doubts        bool                   `protobuf:"varint,5,opt,name=doubts,proto3" json:"doubts,omitempty"`         // nothing may be deleted now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2266,13 +2401,6 @@ func (x *ListReply) GetNowNanos() int64 {
 func (x *ListReply) GetUnattended() bool {
 	if x != nil {
 		return x.Unattended
-	}
-	return false
-}
-
-func (x *ListReply) GetDoubts() bool {
-	if x != nil {
-		return x.Doubts
 	}
 	return false
 }
@@ -2357,7 +2485,8 @@ type ControlRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          uint64                 `protobuf:"fixed64,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Verb          ControlRequest_Verb    `protobuf:"varint,2,opt,name=verb,proto3,enum=dfs.mirror.v1.ControlRequest_Verb" json:"verb,omitempty"`
-	AtNanos       int64                  `protobuf:"varint,3,opt,name=at_nanos,json=atNanos,proto3" json:"at_nanos,omitempty"`
+	Snapshot      uint64                 `protobuf:"varint,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // to promote; 0: the newest
+	Force         bool                   `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`       // remove a mirror in the middle of a round
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2406,11 +2535,18 @@ func (x *ControlRequest) GetVerb() ControlRequest_Verb {
 	return ControlRequest_NONE
 }
 
-func (x *ControlRequest) GetAtNanos() int64 {
+func (x *ControlRequest) GetSnapshot() uint64 {
 	if x != nil {
-		return x.AtNanos
+		return x.Snapshot
 	}
 	return 0
+}
+
+func (x *ControlRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type ClaimRequest struct {
@@ -2469,7 +2605,7 @@ type ClaimReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`         // missing: another worker has it
 	Secrets       *Secrets               `protobuf:"bytes,2,opt,name=secrets,proto3" json:"secrets,omitempty"`   // missing: this cluster cannot open them
-	Settings      *Settings              `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"` // of a mirror that is to be promoted
+	Settings      []byte                 `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"` // of a mirror that is to be promoted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2518,7 +2654,7 @@ func (x *ClaimReply) GetSecrets() *Secrets {
 	return nil
 }
 
-func (x *ClaimReply) GetSettings() *Settings {
+func (x *ClaimReply) GetSettings() []byte {
 	if x != nil {
 		return x.Settings
 	}
@@ -2530,10 +2666,10 @@ type ReportRequest struct {
 	Copy          uint64                 `protobuf:"fixed64,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Progress      *Progress              `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
-	State         *State                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`   // missing: as before
-	Commit        string                 `protobuf:"bytes,5,opt,name=commit,proto3" json:"commit,omitempty"` // of a mirror: first create a snapshot with this name, which becomes State.snapshot
-	Nonce         uint64                 `protobuf:"varint,6,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Settings      *Settings              `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`       // missing: as before
+	State         *State                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`             // missing: as before
+	Commit        uint64                 `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`          // of a mirror: a nonce. First create a snapshot, which becomes State.snapshot
+	Serial        uint64                 `protobuf:"varint,6,opt,name=serial,proto3" json:"serial,omitempty"`          // rises with each state of a worker, so that a late request changes nothing
+	Settings      []byte                 `protobuf:"bytes,7,opt,name=settings,proto3,oneof" json:"settings,omitempty"` // missing: as before
 	Certificate   []byte                 `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"` // a renewed one
 	Promoted      bool                   `protobuf:"varint,9,opt,name=promoted,proto3" json:"promoted,omitempty"`      // the fence goes
 	unknownFields protoimpl.UnknownFields
@@ -2598,21 +2734,21 @@ func (x *ReportRequest) GetState() *State {
 	return nil
 }
 
-func (x *ReportRequest) GetCommit() string {
+func (x *ReportRequest) GetCommit() uint64 {
 	if x != nil {
 		return x.Commit
-	}
-	return ""
-}
-
-func (x *ReportRequest) GetNonce() uint64 {
-	if x != nil {
-		return x.Nonce
 	}
 	return 0
 }
 
-func (x *ReportRequest) GetSettings() *Settings {
+func (x *ReportRequest) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *ReportRequest) GetSettings() []byte {
 	if x != nil {
 		return x.Settings
 	}
@@ -3072,7 +3208,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\n" +
 	"time_nanos\x18\x02 \x01(\x03R\ttimeNanos\x12\x1c\n" +
 	"\tunflushed\x18\x03 \x01(\bR\tunflushed\x12\x14\n" +
-	"\x05final\x18\x04 \x01(\bR\x05final\"\x86\x06\n" +
+	"\x05final\x18\x04 \x01(\bR\x05final\"\xf0\x06\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
@@ -3083,16 +3219,22 @@ const file_mirror_proto_rawDesc = "" +
 	"addedNanos\x12\x16\n" +
 	"\x06paused\x18\a \x01(\bR\x06paused\x12/\n" +
 	"\x05fence\x18\b \x01(\x0e2\x19.dfs.mirror.v1.Copy.FenceR\x05fence\x12-\n" +
-	"\x06orders\x18\t \x01(\v2\x15.dfs.mirror.v1.OrdersR\x06orders\x12(\n" +
-	"\x10promote_at_nanos\x18\n" +
-	" \x01(\x03R\x0epromoteAtNanos\x12*\n" +
+	"\x06orders\x18\t \x01(\v2\x15.dfs.mirror.v1.OrdersR\x06orders\x12\x1d\n" +
+	"\n" +
+	"promote_to\x18\n" +
+	" \x01(\x04R\tpromoteTo\x12*\n" +
 	"\x05state\x18\v \x01(\v2\x14.dfs.mirror.v1.StateR\x05state\x12\x16\n" +
 	"\x06worker\x18\f \x01(\x04R\x06worker\x127\n" +
 	"\x06sealed\x18\r \x03(\v2\x1f.dfs.mirror.v1.Copy.SealedEntryR\x06sealed\x12\x14\n" +
 	"\x05areas\x18\x0e \x03(\x04R\x05areas\x12!\n" +
 	"\ffenced_after\x18\x0f \x01(\x04R\vfencedAfter\x123\n" +
 	"\bprogress\x18\x10 \x01(\v2\x17.dfs.mirror.v1.ProgressR\bprogress\x12\x12\n" +
-	"\x04late\x18\x11 \x01(\bR\x04late\x1a9\n" +
+	"\x04late\x18\x11 \x01(\bR\x04late\x12\x1a\n" +
+	"\battended\x18\x15 \x01(\bR\battended\x12 \n" +
+	"\vcertificate\x18\x12 \x01(\x06R\vcertificate\x12\x16\n" +
+	"\x06serial\x18\x14 \x01(\x04R\x06serial\x12\x1d\n" +
+	"\n" +
+	"held_nanos\x18\x13 \x01(\x03R\theldNanos\x1a9\n" +
 	"\vSealedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"B\n" +
@@ -3130,12 +3272,13 @@ const file_mirror_proto_rawDesc = "" +
 	"access_key\x18\x02 \x01(\tR\taccessKey\x12\x1d\n" +
 	"\n" +
 	"secret_key\x18\x03 \x01(\tR\tsecretKey\x12 \n" +
-	"\vcertificate\x18\x04 \x01(\fR\vcertificate\"r\n" +
+	"\vcertificate\x18\x04 \x01(\fR\vcertificate\"\x88\x01\n" +
 	"\x06Orders\x12\x16\n" +
 	"\x06rounds\x18\x01 \x01(\x04R\x06rounds\x12\x1a\n" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
-	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\"\x99\x05\n" +
+	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xe3\x06\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3161,14 +3304,22 @@ const file_mirror_proto_rawDesc = "" +
 	"\adiffers\x18\x11 \x01(\tR\adiffers\x12\x18\n" +
 	"\adoubted\x18\x12 \x01(\bR\adoubted\x12\x12\n" +
 	"\x04note\x18\x13 \x01(\tR\x04note\x12\x1a\n" +
-	"\bfailures\x18\x14 \x01(\rR\bfailures\"\x8d\x01\n" +
+	"\bfailures\x18\x14 \x01(\rR\bfailures\x12!\n" +
+	"\fverify_error\x18\x15 \x01(\tR\vverifyError\x12\x1c\n" +
+	"\tverifying\x18\x16 \x01(\x04R\tverifying\x12\x16\n" +
+	"\x06spared\x18\x17 \x01(\x04R\x06spared\x12\x12\n" +
+	"\x04size\x18\x18 \x01(\x03R\x04size\x12\x1a\n" +
+	"\bsettings\x18\x19 \x01(\fR\bsettings\x12\x1a\n" +
+	"\breplaces\x18\x1a \x01(\x06R\breplaces\x12#\n" +
+	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\"\xa3\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
 	"beganNanos\x12\x0e\n" +
 	"\x02of\x18\x03 \x01(\fR\x02of\x12\x18\n" +
 	"\arecords\x18\x04 \x01(\x04R\arecords\x12\x10\n" +
-	"\x03off\x18\x05 \x01(\x03R\x03off\"\xa2\x01\n" +
+	"\x03off\x18\x05 \x01(\x03R\x03off\x12\x14\n" +
+	"\x05tries\x18\x06 \x01(\rR\x05tries\"\xa2\x01\n" +
 	"\bProgress\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x14\n" +
@@ -3177,25 +3328,31 @@ const file_mirror_proto_rawDesc = "" +
 	"totalFiles\x12\x1f\n" +
 	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
 	"totalBytes\x12\x14\n" +
-	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xde\x01\n" +
+	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xaa\x02\n" +
 	"\vHoldRequest\x12\x12\n" +
-	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1f\n" +
-	"\vevery_nanos\x18\x03 \x01(\x03R\n" +
+	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x18\n" +
+	"\afollows\x18\x02 \x01(\bR\afollows\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\x12\x1f\n" +
+	"\vevery_nanos\x18\x04 \x01(\x03R\n" +
 	"everyNanos\x12\x12\n" +
-	"\x04keep\x18\x04 \x03(\x04R\x04keep\x12\x16\n" +
-	"\x06create\x18\x05 \x01(\x04R\x06create\x12\x14\n" +
-	"\x05whole\x18\x06 \x01(\x04R\x05whole\x12\x16\n" +
-	"\x06worker\x18\a \x01(\x04R\x06worker\x12\x1a\n" +
-	"\bsettings\x18\b \x01(\bR\bsettings\x12\x10\n" +
-	"\x03end\x18\t \x01(\bR\x03end\"\xfc\x01\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\x12\x16\n" +
+	"\x06worker\x18\x06 \x01(\x04R\x06worker\x12\x12\n" +
+	"\x04keep\x18\a \x03(\x04R\x04keep\x12\x16\n" +
+	"\x06create\x18\b \x01(\x04R\x06create\x12\x14\n" +
+	"\x05whole\x18\t \x01(\x04R\x05whole\x12\x1a\n" +
+	"\bsettings\x18\n" +
+	" \x01(\bR\bsettings\x12\x12\n" +
+	"\x04look\x18\v \x01(\bR\x04look\x12\x1a\n" +
+	"\badvanced\x18\f \x01(\bR\badvanced\"\x81\x02\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
-	"\x04kept\x18\x03 \x03(\x04R\x04kept\x123\n" +
-	"\bsettings\x18\x04 \x01(\v2\x17.dfs.mirror.v1.SettingsR\bsettings\x120\n" +
-	"\bpromoted\x18\x05 \x01(\v2\x14.dfs.mirror.v1.StateR\bpromoted\x12\x12\n" +
-	"\x04path\x18\x06 \x01(\fR\x04path\"\x89\a\n" +
+	"\x04kept\x18\x03 \x03(\x04R\x04kept\x12\x1a\n" +
+	"\bsettings\x18\x04 \x01(\fR\bsettings\x12/\n" +
+	"\bpromoted\x18\x05 \x01(\v2\x13.dfs.mirror.v1.CopyR\bpromoted\x12\x12\n" +
+	"\x04path\x18\x06 \x01(\fR\x04path\x12\x1d\n" +
+	"\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\x89\a\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
@@ -3233,26 +3390,26 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06bucket\x18\x02 \x01(\fR\x06bucket\";\n" +
 	"\vListRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x16\n" +
-	"\x06worker\x18\x02 \x01(\bR\x06worker\"\xa7\x01\n" +
+	"\x06worker\x18\x02 \x01(\bR\x06worker\"\x8f\x01\n" +
 	"\tListReply\x12+\n" +
 	"\x06copies\x18\x01 \x03(\v2\x13.dfs.mirror.v1.CopyR\x06copies\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
 	"\tnow_nanos\x18\x03 \x01(\x03R\bnowNanos\x12\x1e\n" +
 	"\n" +
 	"unattended\x18\x04 \x01(\bR\n" +
-	"unattended\x12\x16\n" +
-	"\x06doubts\x18\x05 \x01(\bR\x06doubts\"\xc5\x01\n" +
+	"unattended\"\xc5\x01\n" +
 	"\n" +
 	"AddRequest\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12'\n" +
 	"\x04plan\x18\x03 \x01(\v2\x13.dfs.mirror.v1.PlanR\x04plan\x120\n" +
 	"\asecrets\x18\x04 \x01(\v2\x16.dfs.mirror.v1.SecretsR\asecrets\x12\x16\n" +
-	"\x06rejoin\x18\x05 \x01(\bR\x06rejoin\"\xe6\x01\n" +
+	"\x06rejoin\x18\x05 \x01(\bR\x06rejoin\"\xfd\x01\n" +
 	"\x0eControlRequest\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x06R\x04copy\x126\n" +
-	"\x04verb\x18\x02 \x01(\x0e2\".dfs.mirror.v1.ControlRequest.VerbR\x04verb\x12\x19\n" +
-	"\bat_nanos\x18\x03 \x01(\x03R\aatNanos\"m\n" +
+	"\x04verb\x18\x02 \x01(\x0e2\".dfs.mirror.v1.ControlRequest.VerbR\x04verb\x12\x1a\n" +
+	"\bsnapshot\x18\x03 \x01(\x04R\bsnapshot\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"m\n" +
 	"\x04Verb\x12\b\n" +
 	"\x04NONE\x10\x00\x12\a\n" +
 	"\x03NOW\x10\x01\x12\n" +
@@ -3270,22 +3427,23 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06ACCEPT\x10\b\"<\n" +
 	"\fClaimRequest\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x18\n" +
-	"\asession\x18\x02 \x01(\x04R\asession\"\x9c\x01\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\"\x83\x01\n" +
 	"\n" +
 	"ClaimReply\x12'\n" +
 	"\x04copy\x18\x01 \x01(\v2\x13.dfs.mirror.v1.CopyR\x04copy\x120\n" +
-	"\asecrets\x18\x02 \x01(\v2\x16.dfs.mirror.v1.SecretsR\asecrets\x123\n" +
-	"\bsettings\x18\x03 \x01(\v2\x17.dfs.mirror.v1.SettingsR\bsettings\"\xbf\x02\n" +
+	"\asecrets\x18\x02 \x01(\v2\x16.dfs.mirror.v1.SecretsR\asecrets\x12\x1a\n" +
+	"\bsettings\x18\x03 \x01(\fR\bsettings\"\xba\x02\n" +
 	"\rReportRequest\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x123\n" +
 	"\bprogress\x18\x03 \x01(\v2\x17.dfs.mirror.v1.ProgressR\bprogress\x12*\n" +
 	"\x05state\x18\x04 \x01(\v2\x14.dfs.mirror.v1.StateR\x05state\x12\x16\n" +
-	"\x06commit\x18\x05 \x01(\tR\x06commit\x12\x14\n" +
-	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\x123\n" +
-	"\bsettings\x18\a \x01(\v2\x17.dfs.mirror.v1.SettingsR\bsettings\x12 \n" +
+	"\x06commit\x18\x05 \x01(\x04R\x06commit\x12\x16\n" +
+	"\x06serial\x18\x06 \x01(\x04R\x06serial\x12\x1f\n" +
+	"\bsettings\x18\a \x01(\fH\x00R\bsettings\x88\x01\x01\x12 \n" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x12\x1a\n" +
-	"\bpromoted\x18\t \x01(\bR\bpromoted2\xba\x03\n" +
+	"\bpromoted\x18\t \x01(\bR\bpromotedB\v\n" +
+	"\t_settings2\xba\x03\n" +
 	"\aMirrors\x12?\n" +
 	"\x05Delta\x12\x1b.dfs.mirror.v1.DeltaRequest\x1a\x19.dfs.mirror.v1.DeltaReply\x12<\n" +
 	"\x04Hold\x12\x1a.dfs.mirror.v1.HoldRequest\x1a\x18.dfs.mirror.v1.HoldReply\x12<\n" +
@@ -3372,43 +3530,40 @@ var file_mirror_proto_depIdxs = []int32{
 	13, // 20: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
 	12, // 21: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
 	13, // 22: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	23, // 23: dfs.mirror.v1.HoldReply.settings:type_name -> dfs.mirror.v1.Settings
-	18, // 24: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.State
-	32, // 25: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	33, // 26: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	34, // 27: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	35, // 28: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	36, // 29: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	14, // 30: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 31: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	15, // 32: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	16, // 33: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	5,  // 34: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	14, // 35: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	16, // 36: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	23, // 37: dfs.mirror.v1.ClaimReply.settings:type_name -> dfs.mirror.v1.Settings
-	20, // 38: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	18, // 39: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	23, // 40: dfs.mirror.v1.ReportRequest.settings:type_name -> dfs.mirror.v1.Settings
-	6,  // 41: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	21, // 42: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	24, // 43: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	26, // 44: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	27, // 45: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	28, // 46: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	30, // 47: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	8,  // 48: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	22, // 49: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	25, // 50: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	14, // 51: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	14, // 52: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	29, // 53: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	14, // 54: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	48, // [48:55] is the sub-list for method output_type
-	41, // [41:48] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	14, // 23: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	32, // 24: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	33, // 25: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	34, // 26: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	35, // 27: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	36, // 28: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	14, // 29: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 30: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	15, // 31: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	16, // 32: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	5,  // 33: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	14, // 34: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	16, // 35: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	20, // 36: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	18, // 37: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	6,  // 38: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	21, // 39: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	24, // 40: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	26, // 41: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	27, // 42: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	28, // 43: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	30, // 44: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	8,  // 45: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	22, // 46: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	25, // 47: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	14, // 48: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	14, // 49: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	29, // 50: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	14, // 51: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -3416,6 +3571,7 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
+	file_mirror_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

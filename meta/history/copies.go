@@ -1,0 +1,51 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+)
+
+// This file has what backups and mirrors need of snapshots.
+
+// MakeArea makes a folder an area that no hard link leaves.
+func (k *Keeper) MakeArea(ctx context.Context, folder dfs.Ino) error {
+	return k.awaitOwnArea(ctx, folder)
+}
+
+// CreateForCopy creates a named snapshot of the area around a path. It does without late mounts, since one would stop all rounds.
+func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path string) (meta.Snapshot, error) {
+	if op.Area != 0 {
+		if err := k.awaitArea(ctx, op.Area); err != nil {
+			return meta.Snapshot{}, err
+		}
+	}
+	made, err := snapshotter{k: k, patience: flushBrief, withoutLate: true, likely: strings.SplitN(path, "/", likelyMax)}.one(ctx, op)
+	if errors.Is(err, dfs.EMLINK) {
+		err = status.Error(codes.FailedPrecondition, "there are too many named snapshots: remove some of 'dfs snapshot list'")
+	} else if !errors.Is(err, dfs.EEXIST) {
+		err = refusedForFolder(err)
+	}
+	return made, err
+}
+
+// Thin removes those snapshots of a list that a schedule would not keep. The newest, the held and the mounted ones stay.
+func (k *Keeper) Thin(ctx context.Context, list []meta.Snapshot, keep meta.Schedule) error {
+	mounted, err := k.mounted()
+	list = mounted.hold(list, meta.AreaSnapshotsMax)
+	for mounted != nil && err == nil && k.group.Guard().Allows() && k.restoring.Load() == 0 {
+		number := schedule{all: keep.All, hourly: keep.Hourly, daily: keep.Daily}.expired(list, k.group.Guard().Calendar())
+		if number == 0 {
+			break
+		}
+		list, err = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number == number }), k.Remove(ctx, number)
+	}
+	return err
+}

@@ -1,0 +1,164 @@
+package mirrors
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/mirrorpb"
+)
+
+// A fence makes an area read-only for all sessions but the worker of its mirror. Mounts acknowledge changes from memory, so it
+// closes in two steps. While it is closing, they get no exclusive lease and no new change, but may write back what they have.
+
+type fence struct {
+	worker dfs.SessionID // 0: none
+	closed bool
+}
+
+// fences is replaced as a whole.
+type fences struct {
+	byArea map[dfs.Ino]fence
+	passed atomic.Int64 // proposals under way that these fences have judged
+}
+
+// areaAt returns the area that begins at a folder.
+func areaAt(folder uint64) dfs.Ino {
+	if dfs.Ino(folder) == dfs.RootIno {
+		return 0
+	}
+	return dfs.Ino(folder)
+}
+
+// raiseFences returns when no proposal is under way that has passed other fences.
+func (l *Leader) raiseFences(all copies) {
+	next := &fences{byArea: map[dfs.Ino]fence{}}
+	for _, c := range all {
+		if c.Fence != mirrorpb.Copy_OPEN {
+			f := next.byArea[areaAt(c.Folder)]
+			if f.closed = f.closed || c.Fence == mirrorpb.Copy_CLOSED; c.Kind == mirrorpb.Copy_MIRROR {
+				f.worker = dfs.SessionID(c.Worker)
+			}
+			next.byArea[areaAt(c.Folder)] = f
+		}
+	}
+	if !maps.Equal(next.byArea, l.fences.Load().byArea) {
+		for old := l.fences.Swap(next); old.passed.Load() > 0 && wait.For(l.term.Context(), time.Millisecond); {
+		}
+	}
+}
+
+// bars reports whether a fence keeps a session from changing an inode.
+func (f *fences) bars(v meta.View, session dfs.SessionID, ino dfs.Ino, writeBack bool) (bool, error) {
+	in, err := v.InodeRow(ino.Real())
+	if in == nil {
+		return false, meta.FailureOf(err)
+	}
+	for area := in.Area; err == nil; area, err = v.AreaAbove(area) {
+		if x, has := f.byArea[area]; has {
+			return (session == 0 || session != x.worker) && (x.closed || !writeBack), nil
+		} else if area == 0 {
+			break
+		}
+	}
+	return false, err
+}
+
+// refuses is bars for a command.
+func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased bool) (barred bool, err error) {
+	var changes meta.Footprint
+	changes.Add(op)
+	switch o := op.(type) {
+	case *meta.SetPolicy: // each cluster stores the bytes in its own way
+		return false, nil
+	case *meta.CopyRange:
+		changes.Inodes = changes.Written
+	case *meta.StartTreeJob:
+		changes.Inodes = append(changes.Inodes, o.Folder)
+	case *meta.Commit:
+		leased = true
+	}
+	for i := 0; !leased && i < len(changes.Victims); i++ { // the top itself
+		if a, err := v.Lookup(dfs.Cred{}, changes.Victims[i].Parent, changes.Victims[i].Name); err == nil {
+			changes.Inodes = append(changes.Inodes, a.Ino)
+		}
+	}
+	for i := 0; err == nil && !barred && i < len(changes.Inodes); i++ {
+		barred, err = f.bars(v, session, changes.Inodes[i], leased)
+	}
+	return barred, err
+}
+
+// A Pass keeps fences from closing.
+type Pass struct{ fences *fences }
+
+// End follows the proposal.
+func (p Pass) End() { p.fences.passed.Add(-1) }
+
+// Judge returns the indexes of the commands that a fence refuses. The caller ends the pass, also after an error.
+func (l *Leader) Judge(session dfs.SessionID, leased bool, commands []meta.Command) (_ Pass, refused []int, err error) {
+	f := l.fences.Load()
+	for f.passed.Add(1); f != l.fences.Load(); f.passed.Add(1) {
+		f.passed.Add(-1)
+		f = l.fences.Load()
+	}
+	if len(f.byArea) > 0 {
+		refused, err = l.pick(len(commands), func(v meta.View, i int) (bool, error) { return f.refuses(v, session, commands[i].Op, leased) })
+	}
+	return Pass{f}, refused, err
+}
+
+// pick returns the numbers below n that pass a test.
+func (l *Leader) pick(n int, test func(meta.View, int) (bool, error)) (picked []int, err error) {
+	err = l.group.Node().LocalRead(func(v meta.View) error {
+		picked = nil
+		for i := range n {
+			if is, err := test(v, i); err != nil {
+				return err
+			} else if is {
+				picked = append(picked, i)
+			}
+		}
+		return nil
+	})
+	return picked, l.group.Failure(err)
+}
+
+// Barred returns those inodes that a session may not begin to change, in order. If it cannot tell, it returns all.
+func (l *Leader) Barred(session dfs.SessionID, inos []dfs.Ino) (barred []dfs.Ino) {
+	f := l.fences.Load()
+	if len(f.byArea) == 0 {
+		return nil
+	}
+	picked, err := l.pick(len(inos), func(v meta.View, i int) (bool, error) { return f.bars(v, session, inos[i], false) })
+	if err != nil {
+		return slices.Sorted(slices.Values(inos))
+	}
+	for _, i := range picked {
+		barred = append(barred, inos[i])
+	}
+	slices.Sort(barred)
+	return barred
+}
+
+// closeFence has the mounts write back what they have changed behind a closing fence, and closes it.
+func (l *Leader) closeFence(ctx context.Context, id uint64) (*mirrorpb.Copy, error) {
+	if err := l.term.Leases.RecallBarred(ctx); err != nil {
+		return nil, l.group.Failure(err)
+	}
+	return l.update(id, func(c *mirrorpb.Copy) error {
+		if c.Fence != mirrorpb.Copy_CLOSING {
+			return nil
+		}
+		return l.group.Read(ctx, func(v meta.View) error {
+			features, err := v.Features()
+			c.Fence, c.FencedAfter = mirrorpb.Copy_CLOSED, features.LastSnapshot
+			return err
+		})
+	})
+}

@@ -1,0 +1,109 @@
+package mirrors
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+const (
+	lateMin      = 10 * time.Minute
+	failuresLate = 3
+)
+
+func lateAfter(c *mirrorpb.Copy) time.Duration {
+	return max(3*time.Duration(c.Plan.EveryNanos), lateMin)
+}
+
+// isLate reports whether an admin should look at a copy. The first round may take any time, as long as it goes on.
+func (l *Leader) isLate(c *mirrorpb.Copy) bool {
+	switch s := c.State; {
+	case c.Kind == mirrorpb.Copy_PROMOTED, c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Base.GetNumber() > c.FencedAfter:
+		return false
+	case s.Failures >= failuresLate:
+		return true
+	case s.FreshNanos == 0:
+		return !l.works(c) && l.age(max(c.AddedNanos, c.HeldNanos)) > lateMin
+	}
+	return l.age(c.State.FreshNanos) > lateAfter(c)
+}
+
+func describe(c *mirrorpb.Copy) string {
+	format := map[mirrorpb.Copy_Kind]string{mirrorpb.Copy_BACKUP: "the backup of %q in %q", mirrorpb.Copy_SOURCE: "the mirror of %q on %q"}[c.Kind]
+	return fmt.Sprintf(cmp.Or(format, "the mirror %q of %q"), c.Path, c.Plan.Place)
+}
+
+// Reasons says what is wrong with copies, without severities.
+func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
+	for _, c := range l.all().sorted() {
+		say := func(code, message, next string) {
+			list = append(list, &adminpb.HealthReason{Code: code, Message: describe(c) + message, Next: next})
+		}
+		late, differs := "MIRROR_LATE", "MIRROR_DIFFERS"
+		if c.Kind == mirrorpb.Copy_BACKUP {
+			late, differs = "BACKUP_LATE", "BACKUP_DIFFERS"
+		}
+		if l.isLate(c) {
+			message, next := l.whyLate(c)
+			say(late, message, next)
+		}
+		if c.State.Differs != "" && c.NeedsWorker() {
+			say(differs, fmt.Sprintf(" has failed a verification: %s", c.State.Differs), fmt.Sprintf("a round reads everything again; afterwards run 'dfs %s verify'", c.Noun()))
+		}
+		if c.State.Spared != 0 && c.NeedsWorker() {
+			say("MIRROR_REPLACED", " has lost or replaced a quarter of its bytes in one round, and keeps the snapshot from before", "if that was meant, run 'dfs mirror accept'")
+		}
+	}
+	return list
+}
+
+func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
+	if message = " has no whole copy yet"; c.State.FreshNanos != 0 {
+		message = fmt.Sprintf(" is %v old", l.age(c.State.FreshNanos).Round(time.Second))
+	}
+	switch {
+	case c.Kind == mirrorpb.Copy_SOURCE:
+		return message, "run 'dfs mirror list' at the other cluster; if that follows no more, 'dfs mirror remove' here"
+	case c.Paused:
+		return message + ", and paused", fmt.Sprintf("run 'dfs %s resume'", c.Noun())
+	case l.unattended():
+		return message + ": no dfs-mirror runs", "start it, or run 'dfs setup mirror'"
+	case c.State.Error != "":
+		return message + ": " + c.State.Error, fmt.Sprintf("mend that, and run 'dfs %s now'", c.Noun())
+	}
+	return message, fmt.Sprintf("'dfs %s list' shows how far its round is", c.Noun())
+}
+
+// Ages lists the copies for the status. One that has never been whole counts from its definition.
+func (l *Leader) Ages() (list []*adminpb.CopyAge) {
+	for _, c := range l.all().sorted() {
+		if fresh := c.State.FreshNanos; c.Kind != mirrorpb.Copy_PROMOTED {
+			list = append(list, &adminpb.CopyAge{
+				Id: c.Id, Kind: strings.ToLower(c.Kind.String()), Path: c.Path, Place: c.Plan.Place, Whole: fresh != 0, AgeNanos: int64(max(l.age(cmp.Or(fresh, c.AddedNanos)), 0)),
+			})
+		}
+	}
+	return list
+}
+
+var ageMetric = prometheus.NewDesc("dfs_master_copy_age_seconds",
+	"Age of the newest whole backup or mirror of a folder, or else of its definition; only the leader has this.", []string{"kind", "id", "path"}, nil)
+
+// Metrics exports the ages that a function returns.
+type Metrics func() []*adminpb.CopyAge
+
+// Describe implements prometheus.Collector.
+func (Metrics) Describe(out chan<- *prometheus.Desc) { out <- ageMetric }
+
+// Collect implements prometheus.Collector.
+func (ages Metrics) Collect(out chan<- prometheus.Metric) {
+	for _, c := range ages() {
+		out <- prometheus.MustNewConstMetric(ageMetric, prometheus.GaugeValue, time.Duration(c.AgeNanos).Seconds(), c.Kind, fmt.Sprintf("%016x", c.Id), strings.ToValidUTF8(string(c.Path), "?"))
+	}
+}

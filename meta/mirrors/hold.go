@@ -1,0 +1,216 @@
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+	"dfs/rpc"
+)
+
+// A copy reads named snapshots of the nearest area around its folder, since scheduled ones can leave areas out. Their author says
+// whose they are, so no kill between two commands leaves one without an owner.
+
+// holdsMax is enough for a base, a round and a verification.
+const holdsMax = 3
+
+func author(c *mirrorpb.Copy) string { return fmt.Sprintf("%s %016x", c.Noun(), c.Id) }
+
+func (l *Leader) lockHolds(id uint64) (unlock func()) {
+	m := &l.holding[id>>1%uint64(len(l.holding))]
+	m.Lock()
+	return m.Unlock
+}
+
+// snapshotsBy lists the snapshots of some areas that have an author. Those of each area come in order.
+func (l *Leader) snapshotsBy(ctx context.Context, by string, areas ...uint64) (list []meta.Snapshot, err error) {
+	err = l.group.ReadLong(ctx, func(v meta.View) (err error) {
+		for i := 0; err == nil && i < len(areas); i++ {
+			var more []meta.Snapshot
+			if areas[i] == 0 {
+				more, err = v.Snapshots()
+			} else {
+				more, err = v.AreaSnapshots(dfs.Ino(areas[i]))
+			}
+			list = append(list, more...)
+		}
+		return err
+	})
+	return slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.By != by }), err
+}
+
+// release removes the snapshots of a copy, but for those that a request wants. That may be nil.
+func (l *Leader) release(ctx context.Context, c *mirrorpb.Copy, req *mirrorpb.HoldRequest) error {
+	list, err := l.snapshotsBy(ctx, author(c), c.Areas...)
+	for _, s := range list {
+		if err == nil && !slices.Contains(req.GetKeep(), s.Number) && s.Nonce != req.GetCreate() {
+			_, err = l.cfg.History.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
+		}
+		if req != nil && status.Code(err) == codes.FailedPrecondition { // a restore reads it, so a later round removes it
+			err = nil
+		}
+	}
+	return err
+}
+
+// holder returns the copy of a request. For a mirror in another cluster that is its source here, which may not be stored yet.
+func (l *Leader) holder(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.Copy, error) {
+	caller, c := rpc.Identity(ctx), l.all()[req.Copy]
+	if !req.Follows && caller.Role != auth.Mirror {
+		return c, mayReport(c, req.Worker)
+	}
+	top := max(caller.Area, dfs.RootIno)
+	var at dfs.Attr
+	mine := true
+	err := l.group.Read(ctx, func(v meta.View) (err error) {
+		if c != nil {
+			known, err := v.GetAttr(dfs.Ino(c.Folder))
+			if err == nil {
+				mine, err = v.Inside(caller.Area, &known)
+			}
+			if err = meta.FailureOf(err); err != nil {
+				return err
+			}
+		}
+		at, err = v.Walk(top, path.Clean("/"+string(req.Path)))
+		return meta.FailureOf(err)
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !at.IsDir() || at.Ino.IsHidden():
+		return nil, refusef("the source has no folder %.300q within that of the token", req.Path)
+	case c != nil && c.Kind != mirrorpb.Copy_SOURCE:
+		return nil, refusef("a mirror needs a source in another cluster: see 'dfs clone' and 'dfs snapshot'")
+	case !mine || c != nil && c.Fence != mirrorpb.Copy_OPEN && dfs.Ino(c.Folder) != at.Ino:
+		return nil, refusef("the mirror has followed another folder of this source: run 'dfs mirror remove' for that folder there")
+	case c != nil && req.Worker < c.Worker:
+		return nil, errNotWorker
+	}
+	for _, other := range l.all() {
+		if caller.Role == auth.Mirror && other.Certificate == caller.ID && other != c {
+			return nil, refusef("another mirror uses this certificate: give each one a token")
+		}
+	}
+	if c = proto.CloneOf(c); c == nil {
+		c = l.newCopy(req.Copy, mirrorpb.Copy_SOURCE, 0)
+	}
+	c.Folder, c.Certificate = uint64(at.Ino), caller.ID
+	c.Plan = &mirrorpb.Plan{Place: duty.CutText(req.Host), EveryNanos: min(max(req.EveryNanos, int64(time.Second)), int64(everyMax))}
+	return c, nil
+}
+
+func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
+	if len(req.Keep)+int(min(req.Create, 1)) > holdsMax {
+		return nil, status.Errorf(codes.InvalidArgument, "a copy can hold %d snapshots", holdsMax)
+	}
+	if !req.Look {
+		defer l.lockHolds(req.Copy)()
+	}
+	c, err := l.holder(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	f, err := l.folder(ctx, c.Folder)
+	if err != nil {
+		return nil, err
+	}
+	out, err := l.look(ctx, c, f, req)
+	if err != nil || req.Look {
+		return out, err
+	}
+	if c, err = l.noteHold(ctx, c, f, req); err == nil {
+		err = l.release(ctx, c, req)
+	}
+	if err != nil || req.Create == 0 {
+		return out, err
+	}
+	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
+	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
+	out.Created = snapshotOf(c, made)
+	for _, m := range l.all() {
+		if err == nil && m.Kind == mirrorpb.Copy_MIRROR && m.Id != c.Id && contains(string(m.Path), f.path) && (m.State.Torn || m.State.Snapshot > made.Number) {
+			err = refusef("the folder is a mirror itself, and in the middle of a round")
+		}
+	}
+	return out, err
+}
+
+func snapshotOf(c *mirrorpb.Copy, s meta.Snapshot) *mirrorpb.Snapshot {
+	final := c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Number > c.FencedAfter
+	return &mirrorpb.Snapshot{Number: s.Number, TimeNanos: s.Time.Time().UnixNano(), Unflushed: s.Unflushed && !final, Final: final}
+}
+
+// look answers a request without the new snapshot.
+func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
+	out := &mirrorpb.HoldReply{Origin: &mirrorpb.Origin{Cluster: uint64(l.group.Cluster()), Folder: c.Folder}, Path: []byte(f.path)}
+	_, _ = fmt.Sscan(l.group.Map().Settings[meta.KeptBelowSetting], &out.Origin.Restores) // only a restore sets it
+	if c.Fence == mirrorpb.Copy_CLOSED {
+		out.DemotedAt = c.FencedAfter + 1
+	}
+	for _, p := range l.all() {
+		if s := p.State; p.Kind == mirrorpb.Copy_PROMOTED && p.Folder == c.Folder {
+			out.Promoted = &mirrorpb.Copy{Id: p.Id, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size}}
+		}
+	}
+	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
+		if req.Settings {
+			out.Settings, err = settingsOf(v, f.Ino, f.path, ctx.Err)
+		}
+		for _, number := range req.Keep {
+			_, missing := v.Snapshot(number)
+			if err = cmp.Or(err, meta.FailureOf(missing)); missing == nil {
+				out.Kept = append(out.Kept, number)
+			}
+		}
+		return err
+	})
+	if err == nil && len(out.Settings) > settingsMax {
+		err = refusef("the quotas, schedules and buckets of the folder take more than %d bytes: copy its parts one by one", settingsMax)
+	}
+	return out, err
+}
+
+// noteHold stores where the snapshots of a copy will be, before there are any, and how far a mirror in another cluster is.
+func (l *Leader) noteHold(ctx context.Context, holder *mirrorpb.Copy, f folder, req *mirrorpb.HoldRequest) (c *mirrorpb.Copy, err error) {
+	own, err := l.snapshotsBy(ctx, author(holder), holder.Areas...)
+	if err = cmp.Or(err, l.group.Failure(l.term.Need(ctx, meta.TrustLevel))); err != nil {
+		return nil, err
+	}
+	err = l.change(func(all copies, _ map[uint64][]byte) error {
+		if holder.Kind == mirrorpb.Copy_SOURCE {
+			c = cmp.Or(all[holder.Id], holder)
+			all[c.Id], c.Folder, c.Certificate, c.Plan, c.Worker = c, holder.Folder, holder.Certificate, holder.Plan, req.Worker
+		} else if c = all[holder.Id]; c == nil {
+			return errNoCopy
+		}
+		if req.Advanced || len(c.Areas) == 0 {
+			c.HeldNanos = l.now()
+		}
+		c.Path, c.Areas = f.shortPath(), []uint64{uint64(f.Area)}
+		for _, s := range own {
+			if !slices.Contains(c.Areas, uint64(s.Area)) {
+				c.Areas = append(c.Areas, uint64(s.Area))
+			}
+			if c.Kind == mirrorpb.Copy_SOURCE && s.Number == req.Whole {
+				c.State.Base = snapshotOf(c, s)
+				c.State.FreshNanos = c.State.Base.TimeNanos
+			}
+		}
+		return nil
+	})
+	return c, err
+}

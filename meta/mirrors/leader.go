@@ -1,0 +1,183 @@
+// Package mirrors is the leader's part of backups and mirrors, which it calls copies. It moves no bytes: dfs-mirror does.
+//
+// It stores the definition and state of each copy (define.go, worker.go), keeps the snapshots that a copy reads (hold.go), answers for
+// deltas (deltas.go), and says who may write in a mirror (fence.go). See docs/internals/mirror.md.
+//
+// Lock order: the sealer of certs, Leader.changing, Leader.mu.
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/internal/turn"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/certs"
+	"dfs/meta/duty"
+	"dfs/meta/group"
+	"dfs/meta/history"
+	"dfs/proto/mirrorpb"
+)
+
+// copiesMax bounds the copies of a cluster, since each change and each list handles all of them.
+const copiesMax = 200
+
+// Config is what a Leader needs of the other parts of its term.
+type Config struct {
+	History    *history.Keeper
+	Certs      *certs.Leader
+	EndSession func(context.Context, dfs.SessionID) error
+}
+
+// copies is all copies, by id.
+type copies map[uint64]*mirrorpb.Copy
+
+func (all copies) sorted() []*mirrorpb.Copy {
+	return slices.SortedFunc(maps.Values(all), func(a, b *mirrorpb.Copy) int {
+		return cmp.Or(cmp.Compare(a.AddedNanos, b.AddedNanos), cmp.Compare(a.Id, b.Id))
+	})
+}
+
+// Leader looks after the copies for one term.
+type Leader struct {
+	cfg    Config
+	term   *duty.Term
+	group  *group.Group
+	deltas *deltas
+	due    wait.Kick // of upkeep
+
+	changing turn.Mutex
+	holding  [16]turn.Mutex // by the id of a copy: held while its snapshots come and go
+	fences   atomic.Pointer[fences]
+	stored   atomic.Pointer[copies] // nobody changes what it points to
+
+	mu       sync.Mutex
+	news     wait.News
+	version  uint64
+	progress map[uint64]*mirrorpb.Progress
+	attended time.Time // when a dfs-mirror last asked for the list
+}
+
+// Lead returns the part of a term.
+func Lead(t *duty.Term, cfg Config) *Leader {
+	l := &Leader{
+		cfg: cfg, term: t, group: t.Group(), deltas: newDeltas(t), due: wait.NewKick(),
+		version: t.Number() << 32, progress: map[uint64]*mirrorpb.Progress{}, attended: time.Now(),
+	}
+	l.fences.Store(&fences{})
+	return l
+}
+
+// Load reads the copies. Their fences must count from the first request of a term on.
+func (l *Leader) Load() error {
+	all := copies{}
+	err := l.group.Node().LocalRead(func(v meta.View) error {
+		return v.EachEntry(meta.CopyTable, 0, func(e meta.Entry) (bool, error) {
+			all[e.Key] = &mirrorpb.Copy{}
+			return true, proto.Unmarshal(e.Value, all[e.Key])
+		})
+	})
+	if err != nil {
+		return l.group.Failure(err)
+	}
+	l.raiseFences(all)
+	l.stored.Store(&all)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.progress, func(id uint64, _ *mirrorpb.Progress) bool { return !all[id].NeedsWorker() })
+	l.version++
+	l.news.Wake()
+	return nil
+}
+
+// Run begins the duties, which end with the term.
+func (l *Leader) Run() {
+	l.term.Go(l.upkeep)
+	l.term.Go(l.deltas.addBacklinks)
+}
+
+func (l *Leader) all() copies { return *l.stored.Load() }
+
+func (l *Leader) now() int64 { return l.term.Now().UnixNano() }
+
+// change stores what fn makes of the copies, and the settings that it gives to some of them.
+func (l *Leader) change(fn func(all copies, settings map[uint64][]byte) error) error {
+	l.changing.Lock()
+	defer l.changing.Unlock()
+	old, next, settings := l.all(), copies{}, map[uint64][]byte{}
+	for id, c := range old {
+		next[id] = proto.CloneOf(c)
+	}
+	if err := fn(next, settings); err != nil {
+		return err
+	}
+	if len(next) > copiesMax {
+		return refusef("the cluster has %d backups and mirrors already: remove some", copiesMax)
+	}
+	for id := range old {
+		if next[id] == nil {
+			if next[id] = nil; old[id].Kind == mirrorpb.Copy_MIRROR {
+				settings[id] = nil
+			}
+		}
+	}
+	if maps.DeleteFunc(next, func(id uint64, c *mirrorpb.Copy) bool { return proto.Equal(c, old[id]) }); len(next) == 0 {
+		return nil
+	}
+	// The leader must learn the result, even if the caller gives up.
+	err := duty.ChangeEntries(l.term.Context(), l.term.Term, func(v meta.View) (changes []meta.Entry, err error) {
+		for id, c := range next {
+			have, readErr := v.Entry(meta.CopyTable, id)
+			e, encodeErr := duty.NextEntry(have, c)
+			changes, err = append(changes, e), cmp.Or(err, readErr, encodeErr)
+		}
+		for id, value := range settings {
+			parts, partsErr := settingsEntries(v, id, value)
+			changes, err = append(changes, parts...), cmp.Or(err, partsErr)
+		}
+		return changes, err
+	})
+	return cmp.Or(duty.RefusedFor(err), l.Load())
+}
+
+var errNoCopy = status.Error(codes.NotFound, "the backup or mirror has been removed")
+
+// update is change for one copy. It returns that as callers may see it.
+func (l *Leader) update(id uint64, fn func(*mirrorpb.Copy) error) (out *mirrorpb.Copy, err error) {
+	err = l.change(func(all copies, _ map[uint64][]byte) error {
+		if out = all[id]; out == nil {
+			return errNoCopy
+		}
+		return fn(out)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return l.shown(out), nil
+}
+
+// shown returns a copy without its secrets, and with what is not stored.
+func (l *Leader) shown(c *mirrorpb.Copy) *mirrorpb.Copy {
+	c = proto.CloneOf(c)
+	if c.Sealed, c.Late, c.Attended = nil, l.isLate(c), l.works(c); c.Attended {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		c.Progress = l.progress[c.Id]
+	}
+	return c
+}
+
+func refusef(format string, args ...any) error {
+	return status.Errorf(codes.FailedPrecondition, format, args...)
+}

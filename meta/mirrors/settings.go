@@ -1,0 +1,116 @@
+package mirrors
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"path"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/delta"
+	"dfs/meta/row"
+	"dfs/object"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
+)
+
+// settingsMax bounds the settings of one tree. That is enough for some 40,000 quotas.
+const settingsMax = 2 << 20
+
+// settingsOf encodes what no snapshot has of the tree at a path. Quotas of users and groups belong to the root.
+func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byte, err error) {
+	out, paths := &mirrorpb.Settings{}, delta.Paths(v, top, stop)
+	pathOf := func(folder dfs.Ino) []byte {
+		p, failure := paths(max(folder, dfs.RootIno))
+		err = cmp.Or(err, failure)
+		return []byte(p)
+	}
+	quotas, quotasErr := v.Quotas()
+	for _, q := range quotas {
+		x := &mirrorpb.Settings_Quota{
+			Kind: uint32(q.ID.Kind), Number: q.ID.Number, BytesMax: q.Max.Bytes, FilesMax: q.Max.Files, BytesSoft: q.Soft.Bytes, FilesSoft: q.Soft.Files, GraceSeconds: q.Grace,
+		}
+		if q.ID.IsDefault() {
+			x.Kind, x.Number = x.Kind+uint32(adminpb.Quota_DEFAULT_USER-adminpb.Quota_USER), 0
+		}
+		if x.Path = pathOf(dfs.RootIno); q.ID.Kind == meta.FolderQuota {
+			x.Path, x.Number = pathOf(dfs.Ino(q.ID.Number)), 0
+		}
+		if len(x.Path) > 0 && !q.Inherits {
+			out.Quotas = append(out.Quotas, x)
+		}
+	}
+	trashErr := v.Rows.Scan(row.Key0(row.KindTrashRule), row.Key0(row.KindTrashRule+1), func(k, b []byte) (bool, error) {
+		rule, err := row.DecodeTrashRule(b)
+		if p := pathOf(dfs.Ino(row.Number(k, 0))); len(p) > 0 {
+			out.Trash = append(out.Trash, &mirrorpb.Settings_Trash{Path: p, KeepSeconds: rule.Keep, All: rule.All})
+		}
+		return true, err
+	})
+	schedules, schedulesErr := v.Schedules(0, math.MaxInt)
+	for _, s := range schedules {
+		if p := pathOf(s.Area); len(p) > 0 && s.Own {
+			out.Schedules = append(out.Schedules, &mirrorpb.Settings_Schedule{
+				Path: p, EveryNanos: int64(s.Every), AllNanos: int64(s.All), HourlyNanos: int64(s.Hourly), DailyNanos: int64(s.Daily),
+			})
+		}
+	}
+	limits, limitsErr := v.HistoryLimits()
+	for _, area := range slices.Sorted(maps.Keys(limits)) {
+		if p := pathOf(area); len(p) > 0 {
+			out.HistoryLimits = append(out.HistoryLimits, &mirrorpb.Settings_HistoryLimit{Path: p, Bytes: limits[area]})
+		}
+	}
+	if err = cmp.Or(err, quotasErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out)); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(out)
+}
+
+func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
+	return v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
+		b := &metapb.Bucket{}
+		err := proto.Unmarshal(e.Value, b)
+		below, inside := object.Below(top, string(b.Path))
+		if err != nil || !inside || b.Owner == nil {
+			return true, err
+		}
+		home, inside := object.Below(top, string(b.Owner.Path))
+		if !inside {
+			home = "/"
+		}
+		x := &mirrorpb.Settings_Bucket{Path: []byte(path.Join("/", below))}
+		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0
+		x.Bucket, err = proto.MarshalOptions{Deterministic: true}.Marshal(b)
+		out.Buckets = append(out.Buckets, x)
+		return true, err
+	})
+}
+
+// settingsEntries returns the changes that store the settings of a mirror's source.
+func settingsEntries(v meta.View, id uint64, value []byte) (changes []meta.Entry, _ error) {
+	for key := id; ; key++ {
+		e, err := v.Entry(meta.CopySettingsTable, key)
+		if err != nil || e.Revision == 0 && len(value) == 0 {
+			return changes, err
+		}
+		n := min(len(value), meta.EntryBytesMax)
+		e.Revision, e.Value, value = e.Revision+1, value[:n], value[n:]
+		changes = append(changes, e)
+	}
+}
+
+func storedSettings(v meta.View, id uint64) (value []byte, _ error) {
+	for key := id; ; key++ {
+		e, err := v.Entry(meta.CopySettingsTable, key)
+		if err != nil || e.Revision == 0 {
+			return value, err
+		}
+		value = append(value, e.Value...)
+	}
+}

@@ -1,0 +1,75 @@
+package mirrors
+
+import (
+	"context"
+	"time"
+
+	"dfs/meta"
+	"dfs/proto/mirrorpb"
+)
+
+const (
+	upkeepEvery = 20 * time.Second
+	holdFor     = 7 * day // after a round was due. A dead target must not fill the source's disks
+)
+
+// upkeep does what no caller waits for, until the term ends.
+func (l *Leader) upkeep() {
+	ctx := l.term.Context()
+	for more := true; more; more = l.due.Wait(ctx, upkeepEvery) {
+		l.deltas.forgetIdle()
+		for _, c := range l.all() {
+			if c.Fence == mirrorpb.Copy_CLOSING {
+				brief, cancel := context.WithTimeout(ctx, upkeepEvery)
+				_, err := l.finishClosing(brief, c)
+				cancel()
+				l.term.Log("cannot make the folder of a mirror read-only", err)
+			}
+			l.term.Log("cannot remove the snapshots of a late copy", l.expire(ctx, c))
+			l.term.Log("cannot remove an old snapshot of a mirror", l.thin(ctx, c))
+		}
+	}
+}
+
+func (l *Leader) age(nanos int64) time.Duration {
+	return l.group.Guard().Calendar().Age(time.Unix(0, nanos))
+}
+
+// expire takes its snapshots from a copy that is late, if space is short or a week has passed. Its next round reads everything.
+func (l *Leader) expire(ctx context.Context, c *mirrorpb.Copy) error {
+	patience := holdFor + time.Duration(c.Plan.EveryNanos)
+	if l.cfg.History.SpaceIsShort() {
+		patience = min(patience, lateAfter(c))
+	}
+	if len(c.Areas) == 0 || l.age(c.HeldNanos) < patience || !l.group.Guard().Allows() {
+		return nil
+	}
+	defer l.lockHolds(c.Id)()
+	if l.all()[c.Id].GetHeldNanos() != c.HeldNanos {
+		return nil
+	}
+	if err := l.release(ctx, c, nil); err != nil {
+		return err
+	}
+	_, err := l.update(c.Id, func(c *mirrorpb.Copy) error {
+		c.Areas = nil
+		return nil
+	})
+	return err
+}
+
+// thin removes the snapshots of a mirror that its plan does not keep. Only the clock and the plan of this cluster decide that.
+func (l *Leader) thin(ctx context.Context, c *mirrorpb.Copy) error {
+	if c.Kind != mirrorpb.Copy_MIRROR && c.Kind != mirrorpb.Copy_PROMOTED || c.Paused || c.Promoting() {
+		return nil
+	}
+	list, err := l.snapshotsBy(ctx, mirrorpb.MirrorAuthor, uint64(areaAt(c.Folder)))
+	if err != nil {
+		return err
+	}
+	for i, s := range list {
+		list[i].Held = s.Number >= c.State.Snapshot || s.Number == c.State.Spared || s.Number == c.State.Verifying
+	}
+	p := c.Plan
+	return l.cfg.History.Thin(ctx, list, meta.Schedule{All: time.Duration(p.KeepAllNanos), Hourly: time.Duration(p.KeepHourlyNanos), Daily: time.Duration(p.KeepDailyNanos)})
+}

@@ -1,0 +1,40 @@
+// Package mirrorpb has the messages about deltas, backups and mirrors, and what all their users read from them alike.
+package mirrorpb
+
+import (
+	"strings"
+	"time"
+)
+
+// Noun names the command that manages a copy.
+func (c *Copy) Noun() string {
+	if c.GetKind() == Copy_BACKUP {
+		return "backup"
+	}
+	return "mirror"
+}
+
+// NeedsWorker reports whether a dfs-mirror of this cluster makes the copy.
+func (c *Copy) NeedsWorker() bool { return c.GetKind() == Copy_BACKUP || c.GetKind() == Copy_MIRROR }
+
+// Promoting reports whether a mirror is to become an ordinary folder.
+func (c *Copy) Promoting() bool { return c.GetKind() == Copy_MIRROR && c.Orders.GetPromotes() > 0 }
+
+// MirrorAuthor is who has created the snapshots at the target of a mirror.
+const MirrorAuthor = "dfs mirror"
+
+const snapshotLayout = "mirror-2006-01-02T15:04:05Z"
+
+// SnapshotName names such a snapshot after the moment at which the source was like it. A further one of that second adds ".2".
+func SnapshotName(moment time.Time) string { return moment.UTC().Format(snapshotLayout) }
+
+// MomentOf is the reverse of SnapshotName.
+func MomentOf(name string) (time.Time, error) {
+	name, _, _ = strings.Cut(name, ".")
+	return time.Parse(snapshotLayout, name)
+}
+
+// OnlyLeads reports whether a change enters a folder that does not differ itself. At the end of a page, it may lead to nothing.
+func (c *Change) OnlyLeads() bool {
+	return c.Kind == Change_ENTER && c.Origin == Change_SAME && c.Differs == 0
+}
