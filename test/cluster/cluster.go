@@ -370,7 +370,7 @@ func (c *Cluster) startChunk(s *chunk) {
 	}
 	server, err := chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name), Now: c.wall(s.name),
-		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: s.token,
+		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: c.tokenOf(s),
 		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, ReserveBytes: c.o.Reserve, Version: "test", Logger: c.logger.With("node", s.name),
 	})
 	if err != nil {

@@ -24,19 +24,6 @@ import (
 	"dfs/rpc"
 )
 
-// token makes a token.
-func (c *Cluster) token(req *authpb.NewTokenRequest) *auth.Token {
-	c.t.Helper()
-	var r *authpb.NewTokenReply
-	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		r, err = authpb.NewAuthClient(conn).NewToken(ctx, req)
-		return err
-	}))
-	t, err := auth.ParseToken(r.Token)
-	c.ok(err)
-	return &t
-}
-
 // join gets the keys of a program from another machine, which knows no file of a master.
 func (c *Cluster) join(role auth.Role, t *auth.Token) (*auth.Keys, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)

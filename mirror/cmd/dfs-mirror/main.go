@@ -5,8 +5,6 @@ import (
 	"context"
 	"os"
 
-	"github.com/spf13/cobra"
-
 	"dfs/internal/cli"
 	"dfs/internal/transfer"
 )
@@ -16,7 +14,6 @@ func main() {
 	if len(args) > 0 && (args[0] == transfer.Import || args[0] == transfer.Restore) {
 		os.Exit(runJob(args))
 	}
-	os.Exit(cli.Run(context.Background(), cli.Group(&cobra.Command{
-		Use: "dfs-mirror", Short: "Does the work of 'dfs import' and 'dfs backup restore'", Version: cli.Version(),
-	}), args))
+	cli.BeginDaemon()
+	os.Exit(cli.Run(context.Background(), newCommand(), args))
 }

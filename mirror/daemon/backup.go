@@ -1,0 +1,79 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dfs/mirror/restic"
+	"dfs/mirror/snapshot"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+)
+
+// openRepository creates one only for a new backup. A repository that has gone may be a disk that is not mounted.
+func (w *worker) openRepository(ctx context.Context, accepted bool) error {
+	if w.repo != nil && w.state.Failures == 0 && !accepted {
+		return nil
+	}
+	p, s := w.copy.Plan, w.state
+	place, err := w.cfg.Store(store.Location{
+		URL: p.Place, Endpoint: p.Endpoint, Region: p.Region, CACert: p.CaCert, AccessKey: w.secrets.AccessKey, SecretKey: w.secrets.SecretKey,
+	})
+	if err != nil {
+		return err
+	}
+	unbound := s.Repository == "" || accepted
+	repo, err := restic.Open(ctx, place, string(w.secrets.Password))
+	if errors.Is(err, restic.ErrNoRepository) && unbound {
+		repo, err = restic.Init(ctx, place, string(w.secrets.Password))
+	} else if err == nil && repo.ID() != s.Repository && !unbound {
+		err = restic.ErrReplaced
+	}
+	switch {
+	case errors.Is(err, restic.ErrNoRepository), errors.Is(err, restic.ErrReplaced):
+		return fmt.Errorf("%w: bring the old one back, or run 'dfs backup accept' to begin anew", err)
+	case errors.Is(err, restic.ErrPassword), errors.Is(err, store.ErrDenied):
+		return fmt.Errorf("%w: run 'dfs backup add' again with the right secrets", err)
+	case err == nil:
+		w.repo, s.Repository = repo, repo.ID()
+	}
+	return err
+}
+
+// lastBackup returns nil if somebody has removed it.
+func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
+	list, err := w.repo.Snapshots(ctx)
+	if i := slices.IndexFunc(list, func(s restic.Snapshot) bool { return s.ID.String() == w.state.Backup }); i >= 0 {
+		return &list[i], nil
+	} else if errors.Is(err, restic.ErrDamaged) { // which must not stop new backups
+		return nil, nil
+	}
+	return nil, err
+}
+
+func (w *worker) writeBackup(ctx context.Context, r *round) error {
+	parent, err := w.lastBackup(ctx)
+	if err != nil {
+		return err
+	}
+	if parent == nil || r.from == 0 {
+		parent, r.from = nil, 0
+	}
+	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
+	if r.backup = w.state.Backup; err != nil || d.Empty() && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
+		return err
+	}
+	return w.transfer(ctx, w.home, d, "copying", snapshot.Options{Settings: r.Settings}, func(records tree.Source) error {
+		// restic forget groups by host and path, so the host must not depend on where the daemon runs.
+		made, _, err := w.repo.Backup(ctx, records, restic.Options{
+			Parent: parent, Time: time.Unix(0, r.to.TimeNanos), Path: string(r.Path), Host: fmt.Sprintf("dfs-%016x", r.Origin.Cluster),
+			Tags: []string{fmt.Sprint("dfs-snapshot=", r.to.Number)},
+		})
+		r.changed, r.backup = true, made.ID.String()
+		return err
+	})
+}

@@ -1,0 +1,261 @@
+package daemon
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/disk"
+	"dfs/internal/virtualtime"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+// withMirror has a mirror of two files.
+func withMirror(t *testing.T, fn func(t *testing.T, source, target *testSite, id uint64)) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		source.write("large", 2<<20)
+		source.write("small", 100)
+		id := target.follow(source, false, 0)
+		target.now(id)
+		fn(t, source, target, id)
+	})
+}
+
+func (s *testSite) edit(name string, off int64, text string) error {
+	f, err := s.fs.OpenPath(s.Context(), dfs.Cred{Checked: true}, "/top/"+name, uint32(os.O_RDWR), 0)
+	if err == nil {
+		defer f.Release()
+		_, err = f.Write(s.Context(), []byte(text), off)
+	}
+	return err
+}
+
+func (s *testSite) isReadOnly() {
+	ctx, top := s.Context(), dfs.Ino(s.top)
+	s.tree(0)
+	small := must(s.fs.Lookup(ctx, root, top, "small"))
+	_, mkdirErr := s.fs.Mkdir(ctx, root, top, "new", 0o755)
+	_, cutErr := s.fs.SetAttr(ctx, root, small.Ino, client.SetAttr{Size: new(uint64)})
+	for i, err := range []error{mkdirErr, cutErr, s.edit("small", 0, "x"), s.fs.Unlink(ctx, root, top, "small"), s.fs.Rename(ctx, root, dfs.RootIno, "top", dfs.RootIno, "moved", 0)} {
+		if !errors.Is(err, dfs.EROFS) {
+			s.Errorf("call %d behind a fence: %v", i, err)
+		}
+	}
+	check(s.fs.WriteFile(ctx, root, "/outside", []byte("x"), 0o644))
+}
+
+func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		target.isReadOnly()
+		target.c.Kill("master-1")
+		target.c.Restart("master-1")
+		target.isReadOnly()
+		quota := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.top, BytesMax: new(int64(1 << 30))}
+		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, quota))
+		must(source.fs.MkdirAll(ctx, root, "/top/in/memory", 0o755))
+		check(source.edit("large", 5, "unsent"))
+		source.order(id, mirrorpb.ControlRequest_DEMOTE)
+		source.isReadOnly()
+		source.await(id, "last round", func(c *mirrorpb.Copy) bool { return c.State.Base.GetFinal() })
+		if began, s := time.Now(), target.promote(id); !s.Base.Final || time.Since(began) > 2*time.Second {
+			t.Errorf("after %v: %v", time.Since(began), s)
+		}
+		target.has(0, source.tree(0))
+		must(target.fs.Stat(ctx, "/top/in/memory"))
+		if list := must(callAdmin(ctx, target.site, adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})).Quotas; len(list) != 1 || list[0].BytesMax != 1<<30 {
+			t.Errorf("quotas: %v", list)
+		}
+		check(target.edit("large", 1<<20, "back"))
+		back := source.follow(target, true, 0)
+		if s := source.await(back, "round", func(c *mirrorpb.Copy) bool { return c.State.Done.Rounds > 0 }).State; s.Last.Bytes != 4 {
+			t.Errorf("the failback: %v", s)
+		}
+		source.has(0, target.tree(0))
+	})
+}
+
+func TestMovesAndConversionsSendNoBytes(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top, first := t.Context(), dfs.Ino(source.top), target.now(id)
+		source.c.AddChunkServer()
+		source.c.WaitHealthy()
+		large, two := must(source.fs.Stat(ctx, "/top/large")), must(dfs.ParseLayout("copies=2"))
+		check(source.fs.SetPolicy(ctx, root, dfs.RootIno, two))
+		must(source.fs.Convert(ctx, large.Ino, two, func(uint64) {}))
+		if s := target.now(id); s.Snapshot != first.Snapshot {
+			t.Errorf("a conversion has changed the mirror: %v", s)
+		}
+		check(source.fs.Rename(ctx, root, top, "large", must(source.fs.Mkdir(ctx, root, top, "d", 0o755)).Ino, "moved", 0))
+		if s := target.now(id); s.Last.Bytes != 0 || s.Spared != 0 {
+			t.Errorf("a move: %v", s)
+		}
+		target.has(0, source.tree(0))
+	})
+}
+
+func TestPurgeHidesNoChange(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		check(source.edit("large", 0, "edited"))
+		check(source.fs.Unlink(t.Context(), root, dfs.Ino(source.top), "small"))
+		for _, name := range []string{"large", "small"} {
+			reply := must(callAdmin(t.Context(), source.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/" + name)}}))
+			if !strings.Contains(strings.Join(reply.Notes, ""), `does not reach the mirror of "/top"`) {
+				t.Errorf("notes: %q", reply.Notes)
+			}
+		}
+		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}
+
+// The test plays a worker that takes a new snapshot for copied, as an omission in the delta would.
+func TestVerificationFindsAnOmissionAndHasItRepaired(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		target.stop()
+		was := must(source.fs.Stat(ctx, "/top/large"))
+		check(source.edit("large", 1<<20, "omitted"))
+		must(source.fs.SetAttr(ctx, root, was.Ino, client.SetAttr{Mtime: &was.Mtime}))
+		check(target.read(ctx, func(fs *client.FS) error {
+			session := uint64(fs.Gateway().Session())
+			s := must(call(ctx, target.site, mirrorpb.MirrorsClient.Claim, &mirrorpb.ClaimRequest{Copy: id, Session: session})).Copy.State
+			s.Base = must(call(ctx, source.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Copy: id, Follows: true, Path: []byte("top"), Worker: session, Create: 1})).Created
+			_, err := call(ctx, target.site, mirrorpb.MirrorsClient.Report, &mirrorpb.ReportRequest{Copy: id, Session: session, Serial: 1, State: s})
+			return err
+		}))
+		target.start()
+		if wrong := target.verify(id); !strings.Contains(wrong, `"/large": some of`) || !target.warns("MIRROR_DIFFERS") {
+			t.Fatalf("the verification says %q", wrong)
+		}
+		if wrong := target.verify(id); wrong != "" || target.warns("MIRROR_DIFFERS") {
+			t.Errorf("after the repair: %q", wrong)
+		}
+		target.has(0, source.tree(0))
+	})
+}
+
+func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, good, want := t.Context(), target.now(id).Snapshot, source.tree(0)
+		change := &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: target.top, Plan: target.copies()[0].Plan}
+		change.Plan.KeepAllNanos = 1000 * int64(time.Hour)
+		if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Add, change); err == nil {
+			t.Error("a plan for 1,000 snapshots was taken")
+		}
+		change.Plan.KeepAllNanos = 0
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Add, change))
+		for range 3 {
+			target.now(id)
+			for _, s := range source.snapshots("") {
+				must(callAdmin(ctx, source.site, adminpb.AdminClient.RemoveSnapshot, &adminpb.RemoveSnapshotRequest{Number: s.Number}))
+			}
+			source.write("large", 2<<20)
+		}
+		target.has(target.now(id).Snapshot, source.tree(0))
+		time.Sleep(time.Minute)
+		if list := target.snapshots(mirrorpb.MirrorAuthor); len(list) != 2 || !target.warns("MIRROR_REPLACED") {
+			t.Errorf("want the spared snapshot and the newest, and a note: %v", list)
+		}
+
+		check(source.fs.Rename(ctx, root, dfs.RootIno, "top", dfs.RootIno, "old", 0))
+		source.top = uint64(must(source.fs.MkdirAll(ctx, root, "/top", 0o755)).Ino)
+		check(source.fs.Sync(ctx))
+		source.order(id, mirrorpb.ControlRequest_REMOVE)
+		target.follow(source, false, 0)
+		target.fails(id, "another folder")
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: good}))
+		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
+		target.has(0, want)
+	})
+}
+
+func TestRoleMirrorOnlyReadsItsFolder(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s, ctx := newSite(t, 0), t.Context()
+		cfg, backup := s.client, s.backUp("secret")
+		cfg.Keys = s.certificate()
+		mirror := &site{admin: adminOf(t, cfg), client: cfg}
+		hold := func(req *mirrorpb.HoldRequest) error {
+			_, err := call(ctx, mirror, mirrorpb.MirrorsClient.Hold, req)
+			return err
+		}
+		whole := must(callAdmin(ctx, s.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "all", Nonce: 1}))
+		for n := range uint64(5) {
+			check(hold(&mirrorpb.HoldRequest{Copy: 7, Path: []byte("../"), Create: n + 1}))
+		}
+		if list := s.snapshots(""); len(list) != 2 || list[1].Area != s.top {
+			t.Errorf("snapshots: %v", list)
+		}
+		fs := must(mirror.dial(ctx, 0, nil))
+		defer fs.Close()
+		_, writeErr := fs.Mkdir(ctx, root, dfs.Ino(s.top), "new", 0o755)
+		_, deltaErr := mirror.delta(ctx, uint64(dfs.RootIno), 0, whole.Number, nil)
+		_, claimErr := call(ctx, mirror, mirrorpb.MirrorsClient.Claim, &mirrorpb.ClaimRequest{Copy: backup})
+		for i, err := range []error{writeErr, deltaErr, claimErr, hold(&mirrorpb.HoldRequest{Copy: backup}), hold(&mirrorpb.HoldRequest{Copy: 9, Create: 1})} {
+			if err == nil {
+				t.Errorf("call %d has passed", i)
+			}
+		}
+	})
+}
+
+func TestLongRoundGoesOnWhereItWas(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		source.write("large", 24<<20)
+		id := target.follow(source, false, 1<<20)
+		target.await(id, "progress", func(c *mirrorpb.Copy) bool { return c.State.Round.GetOff() >= 16<<20 })
+		mend := target.link.Outage(true)
+		began := time.Now()
+		must(callAdmin(t.Context(), source.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "beside", Nonce: 1}))
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("a snapshot has waited %v for the mirror", took)
+		}
+		target.kill()
+		mend()
+		s := target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Snapshot != 0 }).State
+		if took := time.Duration(s.Last.GetNanos()); took > 10*time.Second {
+			t.Errorf("the rest has taken %v", took)
+		}
+		target.has(s.Snapshot, source.tree(0))
+	})
+}
+
+func TestBackupNamesItsFaultsAndKeepsTheLastCopy(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newSite(t, 12) // so its first files have no backlinks
+		s.write("old", 1000)
+		s.start()
+		id := s.backUp("secret")
+		first := s.now(id)
+		s.vault.SetCapacity(1 << 20)
+		s.write("large", 2<<20)
+		for range 3 {
+			s.fails(id, "full")
+		}
+		if wrong := s.verify(id); wrong != "" || !s.warns("BACKUP_LATE") || s.copies()[0].State.Backup != first.Backup {
+			t.Errorf("beside a full disk: %q, %v", wrong, s.copies())
+		}
+		s.vault.SetCapacity(1 << 30)
+		s.fails(s.backUp("wrong"), "password is wrong")
+		s.stop()
+		s.vault = disk.NewMem()
+		s.start()
+		s.fails(s.backUp("secret"), "dfs backup accept")
+		s.order(id, mirrorpb.ControlRequest_ACCEPT)
+		s.now(id)
+		check(s.edit("old", 0, "x"))
+		if last := s.now(id).Last; last.Files != 1 || s.verify(id) != "" || s.warns("BACKUP_LATE") || len(s.snapshots("backup")) != 1 {
+			t.Errorf("afterwards: %v, %v", s.copies(), s.snapshots(""))
+		}
+		if s.order(id, mirrorpb.ControlRequest_REMOVE); len(s.snapshots("backup")) > 0 {
+			t.Error("a removed backup keeps its base")
+		}
+	})
+}

@@ -1,0 +1,115 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/mirror/settings"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+func callAdmin[Request, Reply any](ctx context.Context, s *site, method func(adminpb.AdminClient, context.Context, Request, ...grpc.CallOption) (Reply, error), req Request) (reply Reply, err error) {
+	err = s.admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		reply, err = method(adminpb.NewAdminClient(conn), ctx, req)
+		return err
+	})
+	return reply, err
+}
+
+// promote makes the folder whole, gives it the settings of its source, and lifts the fence. It never asks the source.
+func (w *worker) promote(ctx context.Context, encoded []byte) error {
+	err := w.tryPromote(ctx, encoded)
+	if w.copying.Store(nil); err != nil && ctx.Err() == nil {
+		w.state.Tried.Promotes = w.copy.Orders.Promotes
+		w.fail(ctx, err)
+		wait.For(ctx, time.Minute)
+	}
+	return err
+}
+
+func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
+	c, to := w.copy, proto.CloneOf(w.state)
+	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
+		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
+		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
+		if i < 0 {
+			return errors.Join(err, errors.New("the snapshot to promote is gone"))
+		}
+		moment, err := mirrorpb.MomentOf(list.Snapshots[i].Name)
+		if err != nil {
+			return err
+		}
+		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
+	}
+	if to.Torn {
+		if err := w.rollBack(ctx, to); err != nil {
+			return err
+		}
+	}
+	if dfs.Ino(c.Folder) != dfs.RootIno {
+		if _, err := callAdmin(ctx, w.home, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: c.Folder, Inherit: true}); err != nil {
+			return err
+		}
+	}
+	w.copying.Store(newMeter("setting quotas"))
+	refused, err := settings.Apply(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), encoded)
+	if err != nil {
+		return err
+	}
+	s := w.state
+	s.Tried.Promotes, s.Done.Promotes, s.Error, s.Failures, s.Note = c.Orders.Promotes, c.Orders.Promotes, "", 0, ""
+	for _, err := range refused {
+		w.logger.Warn("a setting of the source is not set", "err", err)
+		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
+	}
+	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
+}
+
+// rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has
+// the snapshot that the mirror copied last, that is their common state, and the first round goes back there.
+func (w *worker) rejoin(ctx context.Context, r *round) error {
+	c, theirs := w.copy, r.Promoted.GetState()
+	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Keep: []uint64{theirs.GetBase().GetNumber()}, Look: true})
+	if err != nil {
+		return err
+	}
+	followed := theirs.GetOrigin().GetCluster() == own.Origin.Cluster && theirs.GetOrigin().GetFolder() == c.Folder
+	if !followed && !r.accepted {
+		return errors.New("the source is no promoted mirror of this folder: promote it first, or run 'dfs mirror accept' to replace the folder's files all the same")
+	}
+	name := time.Unix(0, c.AddedNanos).UTC().Format("before-rejoin-2006-01-02T15:04:05.000Z")
+	kept, err := callAdmin(ctx, w.home, adminpb.AdminClient.CreateFolderSnapshot, &adminpb.CreateFolderSnapshotRequest{
+		Folder: c.Folder, KnownAs: own.Path, Snapshot: &adminpb.CreateSnapshotRequest{Name: name, Nonce: c.Id, WithoutLate: true},
+	})
+	if err != nil {
+		return err
+	}
+	s := proto.CloneOf(w.state)
+	s.Rejoining, s.Torn, s.Origin, s.Note = false, true, r.Origin, "the snapshot "+name+" keeps the files as they were"
+	if followed {
+		s.Replaces = r.Promoted.Id
+	}
+	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
+		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size
+		s.FreshNanos = theirs.Base.TimeNanos
+		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, nil)
+		if err != nil {
+			return err
+		}
+		if !unsent.Empty() {
+			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
+		}
+	}
+	r.accepted, s.Tried.Accepts = false, r.orders.Accepts
+	return w.report(ctx, s, &mirrorpb.ReportRequest{})
+}

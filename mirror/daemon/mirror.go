@@ -1,0 +1,108 @@
+package daemon
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/mirror/folder"
+	"dfs/mirror/snapshot"
+	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
+)
+
+// holdAtHome is for the snapshots of the mirror's own folder.
+func (w *worker) holdAtHome(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
+	req.Copy, req.Worker, req.Advanced = w.copy.Id, w.session, true
+	return call(ctx, w.home, mirrorpb.MirrorsClient.Hold, req)
+}
+
+func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) {
+	reply, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Keep: []uint64{number}, Look: true})
+	return slices.Contains(reply.GetKept(), number), err
+}
+
+func (w *worker) writeMirror(ctx context.Context, r *round) error {
+	s := w.state
+	if exists, err := w.existsAtHome(ctx, s.Snapshot); err != nil {
+		return err
+	} else if !exists {
+		r.from = 0
+	}
+	d, err := w.source.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
+	if err != nil {
+		return err
+	}
+	if identity := hash(d.Identity()); !bytes.Equal(s.Round.GetOf(), identity) {
+		if s.Torn && d.Based() { // by other records than these
+			if err := w.rollBack(ctx, proto.CloneOf(s)); err != nil {
+				return err
+			}
+		}
+		if d.Empty() {
+			return nil
+		}
+		s.Round, s.Torn = &mirrorpb.Round{To: r.to, BeganNanos: r.began, Of: identity}, true
+	}
+	o := folder.Options{Resume: folder.Position{Records: int64(s.Round.Records), Offset: s.Round.Off}, Checkpoint: func(at folder.Position) error {
+		if half := s.Round; half.Records != uint64(at.Records) || half.Off != at.Offset {
+			half.Records, half.Off, half.Tries, s.Error, s.Failures = uint64(at.Records), at.Offset, 0, "", 0
+		}
+		return w.save(ctx)
+	}}
+	if err := w.save(ctx); err != nil {
+		return err
+	}
+	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
+	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
+	r.grown = done.Written.Bytes - r.lost
+	return err
+}
+
+// apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.
+func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base uint64, step string, o folder.Options) (done folder.Stats, err error) {
+	if o.Policies, o.Delete, o.Compare = true, true, true; d.Based() {
+		if o.Base, err = w.home.topIn(ctx, w.copy.Folder, base); err != nil {
+			return done, err
+		}
+	}
+	err = w.transfer(ctx, from, d, step, snapshot.Options{Skip: o.Resume.Records}, func(records tree.Source) (err error) {
+		done, err = folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
+		return err
+	})
+	return done, err
+}
+
+// rollBack makes the folder like the snapshot of a state again, which needs no source. Files that come back have new inodes, so
+// it commits a new snapshot. After a kill it begins anew.
+func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
+	w.state.Round, w.state.Torn = nil, true
+	if err := w.save(ctx); err != nil {
+		return err
+	}
+	_ = w.fs.Sync(ctx) // what a failed round has lost is not wanted
+	torn, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Create: nonce()})
+	if err != nil {
+		return err
+	}
+	for _, from := range []uint64{torn.Created.Number, 0} {
+		var d *snapshot.Delta
+		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, nil); err == nil {
+			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{})
+		}
+		if !errors.Is(err, tree.ErrBase) {
+			break
+		}
+	}
+	if _, releaseErr := w.holdAtHome(ctx, &mirrorpb.HoldRequest{}); err != nil || releaseErr != nil {
+		return fmt.Errorf("cannot go back to the snapshot %s: %w", to.SnapshotName, cmp.Or(err, releaseErr))
+	}
+	to.Round, to.Torn = nil, false
+	return w.report(ctx, to, &mirrorpb.ReportRequest{Commit: nonce()})
+}

@@ -1,0 +1,231 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs/client"
+	"dfs/internal/wait"
+	"dfs/mirror/snapshot"
+	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
+)
+
+const (
+	triesMax     = 3 // of a round that gets no further. Then the fault may be in its snapshot, and mended in a newer one
+	advanceEvery = time.Minute
+)
+
+// round is one try to bring a copy up to a snapshot of its source.
+type round struct {
+	*mirrorpb.HoldReply
+	orders   *mirrorpb.Orders
+	accepted bool // an admin has confirmed whatever is unexpected
+	resumed  bool
+	from     uint64 // 0: the copy has no base that it can trust
+	to       *mirrorpb.Snapshot
+	began    int64
+
+	// What the sink has done.
+	changed bool
+	backup  string
+	grown   int64
+	lost    int64 // bytes that are replaced or removed
+}
+
+func nonce() uint64 { return rand.Uint64() | 1 }
+
+func hash(text string) []byte {
+	sum := sha256.Sum256([]byte(text))
+	return sum[:16]
+}
+
+func (w *worker) excluded() []byte { return hash(fmt.Sprintf("%q", w.copy.Plan.Exclude)) }
+
+// holding returns a request that keeps the snapshots of the source which the worker needs.
+func (w *worker) holding(round uint64) *mirrorpb.HoldRequest {
+	p, base := w.copy.Plan, w.state.Base.GetNumber()
+	req := &mirrorpb.HoldRequest{
+		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{base, round},
+	}
+	if w.check != nil {
+		req.Keep = append(req.Keep, w.check.base)
+	}
+	req.Keep = slices.DeleteFunc(req.Keep, func(n uint64) bool { return n == 0 })
+	return req
+}
+
+func (w *worker) look(ctx context.Context, settings bool) (*mirrorpb.HoldReply, error) {
+	req := w.holding(w.state.Round.GetTo().GetNumber())
+	req.Look, req.Settings = true, settings
+	reply, err := call(ctx, w.source, mirrorpb.MirrorsClient.Hold, req)
+	if err == nil && reply.Origin == nil {
+		err = errors.New("the source does not say who it is")
+	}
+	return reply, err
+}
+
+// sourceTurned reports whether the source has become read-only since the last round, or writable again.
+func (w *worker) sourceTurned(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+	defer cancel()
+	reply, err := w.look(ctx, false)
+	return err == nil && (reply.DemotedAt > w.state.Base.GetNumber() || reply.DemotedAt == 0 && w.state.Base.GetFinal())
+}
+
+func (w *worker) round(ctx context.Context, orders *mirrorpb.Orders) error {
+	r := &round{orders: orders, accepted: orders.Accepts > w.state.Tried.Accepts}
+	if w.secrets == nil {
+		return fmt.Errorf("the cluster has lost the key to its secrets: give them again with 'dfs %s add'", w.copy.Noun())
+	}
+	write := w.writeBackup
+	if w.isMirror() {
+		write = w.writeMirror
+		brief, cancel := context.WithTimeout(ctx, lookEvery)
+		_, _ = w.source.admin.Renew(brief) // if the old certificate works no more, the next call says so
+		cancel()
+	} else if err := w.openRepository(ctx, r.accepted); err != nil {
+		return err
+	}
+	if err := w.begin(ctx, r); err != nil {
+		return err
+	}
+	stop := w.keepHolding(ctx, r)
+	err := write(ctx, r)
+	if errors.Is(err, tree.ErrBase) {
+		w.logger.Warn("the copy does not fit its base, so this round reads everything", "err", err)
+		r.from, w.state.Doubted, w.state.Round = 0, true, nil
+		err = write(ctx, r)
+	}
+	if stop(); err != nil {
+		return err
+	}
+	return w.end(ctx, r)
+}
+
+// begin chooses the two snapshots of a round.
+func (w *worker) begin(ctx context.Context, r *round) (err error) {
+	s := w.state
+	if r.HoldReply, err = w.look(ctx, true); err == nil && s.Rejoining {
+		if err = w.rejoin(ctx, r); err == nil {
+			r.HoldReply, err = w.look(ctx, true)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if why := otherOrigin(s.Origin, r.Origin); why != "" && !r.accepted {
+		return fmt.Errorf("%s, and may lack files that the copy has: to follow it all the same, run 'dfs %s accept'", why, w.copy.Noun())
+	} else if why != "" {
+		s.Origin, s.Base, s.Round = nil, nil, nil
+	}
+	if s.Origin == nil {
+		s.Origin = r.Origin
+	}
+	if r.accepted {
+		s.Tried.Accepts, s.Spared, s.Note = r.orders.Accepts, 0, ""
+	}
+	if slices.Contains(r.Kept, s.Base.GetNumber()) && !s.Doubted && bytes.Equal(s.Excluded, w.excluded()) {
+		r.from = s.Base.GetNumber()
+	}
+	if half := s.Round; half != nil && half.Tries < triesMax && slices.Contains(r.Kept, half.To.Number) {
+		half.Tries++
+		r.resumed, r.to, r.began = true, half.To, half.BeganNanos
+		return nil
+	}
+	req := w.holding(0)
+	req.Create, r.began, s.Round = nonce(), w.now(), nil
+	made, err := call(ctx, w.source, mirrorpb.MirrorsClient.Hold, req)
+	if r.to = made.GetCreated(); err == nil && (r.to == nil || !proto.Equal(made.Origin, r.Origin)) {
+		err = errors.New("the source has changed while the round began")
+	}
+	return err
+}
+
+func otherOrigin(was, is *mirrorpb.Origin) string {
+	switch {
+	case was == nil:
+	case was.Cluster != is.Cluster:
+		return "the source is another cluster than before"
+	case was.Folder != is.Folder:
+		return "the source is another folder than before"
+	case was.Restores != is.Restores && is.Restores != 0:
+		return "the metadata of the source was restored"
+	}
+	return ""
+}
+
+// transfer calls a sink with the records of a delta at a site, and shows its progress.
+func (w *worker) transfer(ctx context.Context, at *site, d *snapshot.Delta, step string, o snapshot.Options, sink func(tree.Source) error) error {
+	m := newMeter(step)
+	w.copying.Store(m)
+	defer m.count(ctx, d)()
+	if o.Advance, o.Pace = m.advance, w.pace; at != w.source {
+		o.Pace = func(ctx context.Context, _ int) error { return ctx.Err() }
+	}
+	return at.read(ctx, func(fs *client.FS) error { return sink(d.Source(fs, o)) })
+}
+
+// keepHolding tells the source that a long round goes on, so that its snapshots do not expire.
+func (w *worker) keepHolding(ctx context.Context, r *round) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	req, done := w.holding(r.to.Number), make(chan struct{})
+	req.Advanced = true
+	go func() {
+		defer close(done)
+		for last := uint64(0); wait.For(ctx, advanceEvery); {
+			if p := w.copying.Load().progress(); p.GetFiles()+p.GetBytes() != last {
+				last = p.GetFiles() + p.GetBytes()
+				_, _ = call(ctx, w.source, mirrorpb.MirrorsClient.Hold, req) // the round meets the same fault
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// end makes the round's snapshot the base, and only then lets the last one go.
+func (w *worker) end(ctx context.Context, r *round) error {
+	s, req := proto.CloneOf(w.state), &mirrorpb.ReportRequest{}
+	if w.isMirror() {
+		if r.changed {
+			req.Commit = nonce()
+		}
+		if !bytes.Equal(s.Settings, hash(string(r.Settings))) {
+			req.Settings = append([]byte{}, r.Settings...)
+		}
+		if s.Spared == 0 && r.lost > 0 && r.lost >= s.Size/4 {
+			s.Spared = s.Snapshot
+		}
+	}
+	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began, r.backup, w.excluded(), hash(string(r.Settings))
+	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
+	if s.Size = max(s.Size+r.grown, 0); r.from == 0 {
+		s.Size = int64(s.Last.GetBytes())
+	}
+	if !r.resumed { // else its snapshot may be older than the order
+		s.Tried.Rounds, s.Done.Rounds = r.orders.Rounds, r.orders.Rounds
+	}
+	if err := w.report(ctx, s, req); err != nil {
+		return err
+	}
+	if r.changed {
+		w.logger.Info("the round is whole", "files", s.Last.GetFiles(), "bytes", s.Last.GetBytes(), "took", time.Duration(w.now()-r.began).Round(time.Millisecond))
+	}
+	release := w.holding(0)
+	release.Advanced = true
+	if _, err := call(ctx, w.source, mirrorpb.MirrorsClient.Hold, release); err != nil && r.to.Final { // a demotion waits for it
+		return err
+	}
+	return nil
+}

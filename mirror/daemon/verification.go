@@ -1,0 +1,128 @@
+package daemon
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"dfs/client"
+	"dfs/internal/pace"
+	"dfs/mirror/restic"
+	"dfs/mirror/tree"
+	"dfs/mirror/verify"
+	"dfs/proto/mirrorpb"
+)
+
+// A mirror is also verified without an order. A backup is not, since reading a bucket can cost money.
+const (
+	verifyEvery = 30 * 24 * time.Hour
+	verifyRetry = 24 * time.Hour
+	slowRate    = 10 << 20 // bytes a second
+)
+
+// verification runs beside the rounds, since it may take days.
+type verification struct {
+	order, base uint64
+	cancel      context.CancelFunc
+	result      chan error
+}
+
+// tendVerification stores the result of one that has ended, and begins one that is due.
+func (w *worker) tendVerification(ctx context.Context, orders *mirrorpb.Orders) {
+	s := w.state
+	ordered := orders.Verifies > s.Tried.Verifies
+	if v := w.check; v != nil {
+		if ordered && v.order == s.Tried.Verifies { // the admin does not wait for a slow one
+			v.cancel()
+		}
+		select {
+		case err := <-v.result:
+			w.endVerification(ctx, err)
+			w.news.Wake()
+		default:
+		}
+		return
+	}
+	overdue := time.Duration(w.now()-max(s.VerifiedNanos, w.copy.AddedNanos)) > verifyEvery && time.Since(w.checked) > verifyRetry
+	if repairing := s.Doubted && s.Failures == 0; repairing || !ordered && (!overdue || !w.isMirror()) {
+		return
+	}
+	own, cancel := context.WithCancel(ctx)
+	v := &verification{order: orders.Verifies, base: s.Base.GetNumber(), cancel: cancel, result: make(chan error, 1)}
+	w.check, s.Verifying = v, s.Snapshot
+	copied, err := w.newestCopy(ctx)
+	folder := s.Origin.GetFolder()
+	w.tasks.Go(func() {
+		if err == nil {
+			err = w.compare(own, folder, v.base, copied, !ordered)
+		}
+		v.result <- cmp.Or(own.Err(), err)
+		w.news.Wake()
+	})
+}
+
+// newestCopy returns the records of the copy that must equal the base.
+func (w *worker) newestCopy(ctx context.Context) (tree.Source, error) {
+	s := w.state
+	source, err := w.look(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(source.Kept, s.Base.GetNumber()) || otherOrigin(s.Origin, source.Origin) != "" || !bytes.Equal(s.Excluded, w.excluded()) || w.secrets == nil {
+		return nil, errors.New("source and copy have no common snapshot: a round must end first")
+	}
+	if w.isMirror() {
+		top, err := w.home.topIn(ctx, w.copy.Folder, s.Snapshot)
+		return func(ctx context.Context, sink tree.Sink) error {
+			return w.home.read(ctx, func(fs *client.FS) error { return verify.Walk(fs, top)(ctx, sink) })
+		}, cmp.Or(err, w.save(ctx))
+	}
+	w.repo = nil // the index in memory may know more than the stored one
+	if err := w.openRepository(ctx, false); err != nil {
+		return nil, err
+	}
+	last, err := w.lastBackup(ctx)
+	if last == nil {
+		return nil, cmp.Or[error](err, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"})
+	}
+	return w.repo.Read(*last, ""), nil
+}
+
+func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.Source, slowly bool) error {
+	all, err := w.source.delta(ctx, folder, 0, base, w.copy.Plan.Exclude)
+	if err != nil {
+		return err
+	}
+	m := newMeter("verifying")
+	w.checking.Store(m)
+	defer w.checking.Store(nil)
+	defer m.count(ctx, all)()
+	o := verify.Options{Exclude: w.copy.Plan.Exclude, Holes: w.isMirror(), Pace: w.pace, Advance: m.advance}
+	if slow := new(pace.Limiter); slowly {
+		o.Pace = func(ctx context.Context, n int) error { // a small file costs requests more than bytes
+			return cmp.Or(w.pace(ctx, n), slow.Wait(ctx, time.Now(), max(n, 64<<10), func() int64 { return slowRate }))
+		}
+	}
+	return w.source.read(ctx, func(fs *client.FS) error { return verify.Compare(ctx, fs, all.Top(), copied, o) })
+}
+
+func (w *worker) endVerification(ctx context.Context, err error) {
+	s, v := w.state, w.check
+	v.cancel()
+	w.check, w.checked, s.Tried.Verifies, s.Verifying, s.VerifyError = nil, time.Now(), v.order, 0, ""
+	switch _, differs := errors.AsType[*verify.Difference](err); {
+	case err == nil:
+		s.Done.Verifies, s.VerifiedNanos, s.Differs = v.order, w.now(), ""
+	case differs || errors.Is(err, restic.ErrDamaged):
+		w.logger.Error("the copy differs from its source", "err", err)
+		s.VerifiedNanos, s.Differs, s.Doubted = w.now(), strings.ToValidUTF8(err.Error(), "?"), true
+	default:
+		w.logger.Warn("cannot verify", "err", err)
+		s.VerifyError = strings.ToValidUTF8(err.Error(), "?")
+	}
+	_ = w.save(ctx) // or the worker ends
+}

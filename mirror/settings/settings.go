@@ -1,0 +1,162 @@
+// Package settings gives a restored or promoted tree the quotas, rules of history and buckets that it had at its source.
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/adminclient"
+	"dfs/internal/wait"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
+	"dfs/rpc"
+)
+
+var root = dfs.Cred{Checked: true}
+
+// Apply sets all that it can below the folder top, and may be repeated. refused has what the cluster does not take.
+// After a failure, such as a silent leader, a repetition may set more. It sets nothing outside top.
+func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
+	s := &mirrorpb.Settings{}
+	if err := proto.Unmarshal(encoded, s); err != nil {
+		return []error{fmt.Errorf("the settings are damaged: %w", err)}, nil
+	}
+	set := func(what string, at []byte, fn func(context.Context, *grpc.ClientConn, uint64) error) {
+		if failure != nil {
+			return
+		}
+		folder, err := find(ctx, fs, top, string(at))
+		if err == nil {
+			err = admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, conn, uint64(folder)) })
+		}
+		if rpc.IsVerdict(err) && !errors.Is(err, dfs.EIO) || slices.Contains([]codes.Code{codes.FailedPrecondition, codes.InvalidArgument, codes.ResourceExhausted}, status.Code(err)) {
+			refused = append(refused, fmt.Errorf("%s of %.200q: %w", what, at, err))
+		} else {
+			failure = err
+		}
+	}
+	for _, q := range s.Quotas {
+		set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			return setQuota(ctx, conn, folder, q)
+		})
+	}
+	for _, t := range s.Trash {
+		set("the trash", t.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			_, err := adminpb.NewAdminClient(conn).SetTrash(ctx, &adminpb.SetTrashRequest{Ino: folder, Rule: &adminpb.TrashRule{KeepSeconds: t.KeepSeconds, All: t.All}})
+			return err
+		})
+	}
+	for _, x := range s.Schedules {
+		set("the schedule", x.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			schedule := &adminpb.Schedule{EveryNanos: x.EveryNanos, AllNanos: x.AllNanos, HourlyNanos: x.HourlyNanos, DailyNanos: x.DailyNanos}
+			_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: schedule})
+			return err
+		})
+	}
+	for _, h := range s.HistoryLimits {
+		set("the limit of history", h.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			_, err := adminpb.NewAdminClient(conn).LimitHistory(ctx, &adminpb.LimitHistoryRequest{Target: &adminpb.Target{Folder: folder}, Bytes: h.Bytes})
+			return err
+		})
+	}
+	var home string
+	if len(s.Buckets) > 0 && failure == nil {
+		home, failure = pathOf(ctx, fs, top)
+	}
+	for _, b := range s.Buckets {
+		set("the bucket", b.Path, func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error { return addBucket(ctx, conn, home, b) })
+	}
+	return refused, failure
+}
+
+// find follows no symlink.
+func find(ctx context.Context, fs *client.FS, at dfs.Ino, below string) (dfs.Ino, error) {
+	for name := range strings.FieldsFuncSeq(path.Clean("/"+below), func(r rune) bool { return r == '/' }) {
+		a, err := fs.Lookup(ctx, root, at, name)
+		if err != nil {
+			return 0, err
+		} else if at = a.Ino; !a.IsDir() || at.IsHidden() {
+			return 0, dfs.ENOTDIR
+		}
+	}
+	return at, nil
+}
+
+func pathOf(ctx context.Context, fs *client.FS, folder dfs.Ino) (string, error) {
+	if folder == dfs.RootIno {
+		return "/", nil
+	}
+	own, err := fs.ReadDir(ctx, root, folder, 0, 1, false)
+	for page, cookie := (client.Listing{}), uint64(0); err == nil && !page.End; {
+		page, err = fs.ReadDir(ctx, root, own.Parent, cookie, 1024, false)
+		for _, e := range page.Entries {
+			if cookie = e.Cookie; e.Ino == folder {
+				above, err := pathOf(ctx, fs, own.Parent)
+				return path.Join(above, e.Name), err
+			}
+		}
+	}
+	return "", errors.Join(err, errors.New("cannot find the path of the folder"))
+}
+
+func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirrorpb.Settings_Quota) error {
+	req := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_Kind(q.Kind), Number: q.Number, BytesMax: &q.BytesMax, FilesMax: &q.FilesMax, BytesSoft: &q.BytesSoft, FilesSoft: &q.FilesSoft}
+	if q.GraceSeconds != 0 {
+		req.GraceSeconds = &q.GraceSeconds
+	}
+	if req.Kind == adminpb.Quota_FOLDER {
+		req.Number = folder
+	} else if dfs.Ino(folder) != dfs.RootIno {
+		return status.Errorf(codes.FailedPrecondition, "that of %s %d would count in the whole cluster", strings.ToLower(req.Kind.String()), q.Number)
+	}
+	for pause := range wait.Backoff(10*time.Millisecond, time.Second) {
+		if reply, err := adminpb.NewAdminClient(conn).SetQuota(ctx, req); err != nil || reply.Ready {
+			return err
+		} else if !wait.For(ctx, pause) {
+			break
+		}
+	}
+	return ctx.Err()
+}
+
+// addBucket also updates a bucket of that name on the same folder, as after a failback.
+func addBucket(ctx context.Context, conn *grpc.ClientConn, top string, x *mirrorpb.Settings_Bucket) error {
+	b, objects := &metapb.Bucket{}, metapb.NewObjectsClient(conn)
+	if proto.Unmarshal(x.Bucket, b) != nil || b.Owner == nil {
+		return dfs.EINVAL
+	}
+	b.Path, b.Owner.Path = []byte(path.Join(top, path.Clean("/"+string(x.Path)))), []byte(path.Join(top, path.Clean("/"+string(b.Owner.Path))))
+	b.Revision = 0
+	for from, more := uint64(0), true; more; {
+		page, err := objects.Buckets(ctx, &metapb.RegistryPage{From: from})
+		if err != nil {
+			return err
+		}
+		for _, have := range page.Buckets {
+			if have.Name == b.Name && string(have.Path) != string(b.Path) {
+				return status.Errorf(codes.FailedPrecondition, "%.200q has the name %s already", have.Path, b.Name)
+			} else if have.Name == b.Name {
+				b.Revision, b.Made = have.Revision, have.Made
+			}
+		}
+		from, more = page.Next, page.Next != 0
+	}
+	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b})
+	if err != nil {
+		return err
+	}
+	return dfs.Errno(reply.Errno).Err()
+}

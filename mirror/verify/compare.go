@@ -1,0 +1,161 @@
+package verify
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"path"
+	"slices"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/exclude"
+	"dfs/mirror/tree"
+	"dfs/object"
+)
+
+// Difference is the first place at which a copy is wrong.
+type Difference struct{ Path, What string }
+
+func (d *Difference) Error() string { return fmt.Sprintf("%.200q: %s", d.Path, d.What) }
+
+// Options says how to compare.
+type Options struct {
+	Exclude [][]byte
+	Holes   bool                                   // the copy has holes exactly where the original has
+	Pace    func(ctx context.Context, n int) error // is called before bytes are read
+	Advance func(files, bytes uint64)
+}
+
+const blockBytes = 1 << 20
+
+// Compare fails with a *Difference unless the whole tree of a copy equals the folder top of a snapshot. It has the client serve only that.
+// Snapshots show no file capabilities, so it cannot compare those.
+func Compare(ctx context.Context, fs *client.FS, top dfs.Ino, copied tree.Source, o Options) error {
+	fs.ServeOnly(top)
+	c := &comparer{
+		Options: o, fs: fs, top: top, seed: maphash.MakeSeed(), copyOf: map[uint64]uint64{}, originalOf: map[uint64]uint64{},
+		want: make([]byte, blockBytes), have: make([]byte, blockBytes),
+	}
+	return copied(ctx, c.take)
+}
+
+type comparer struct {
+	Options
+	fs   *client.FS
+	top  dfs.Ino
+	seed maphash.Seed
+
+	entered            []*folder
+	excluded           int               // depth within a folder that does not count
+	copyOf, originalOf map[uint64]uint64 // files with several names
+	want, have         []byte
+}
+
+type folder struct {
+	dfs.Attr
+	path  string
+	names []uint64 // hashes of those that the copy has
+}
+
+func (c *comparer) take(ctx context.Context, r *tree.Record) (err error) {
+	if r.Kind == tree.Leave {
+		return c.leave(ctx)
+	}
+	f := &folder{path: "/"}
+	if depth := len(c.entered); depth == 0 {
+		f.Attr, err = c.fs.GetAttr(ctx, c.top)
+	} else {
+		in := c.entered[depth-1]
+		if f.path = path.Join(in.path, r.Name); c.excluded > 0 || exclude.Matches(c.Exclude, f.path) || r.Name == object.UploadsName {
+			if r.Kind == tree.Enter {
+				c.excluded++
+			}
+			return nil
+		}
+		in.names = append(in.names, maphash.String(c.seed, r.Name))
+		f.Attr, err = c.fs.Lookup(ctx, root, in.Ino, r.Name)
+	}
+	what := "only the copy has it"
+	if err == nil {
+		what, err = c.differs(ctx, f.Attr, r)
+	}
+	switch {
+	case err != nil && (what == "" || !errors.Is(err, dfs.ENOENT)):
+		return fmt.Errorf("%.200q: %w", f.path, err)
+	case what != "":
+		return &Difference{f.path, what}
+	case r.Kind == tree.Enter:
+		c.entered = append(c.entered, f)
+	default:
+		c.Advance(1, 0)
+	}
+	return nil
+}
+
+func (c *comparer) leave(ctx context.Context) error {
+	if c.excluded > 0 {
+		c.excluded--
+		return nil
+	}
+	f := c.entered[len(c.entered)-1]
+	c.entered = c.entered[:len(c.entered)-1]
+	slices.Sort(f.names)
+	return eachName(ctx, c.fs, f.Ino, func(name string) error {
+		_, has := slices.BinarySearch(f.names, maphash.String(c.seed, name))
+		if at := path.Join(f.path, name); !has && name != object.UploadsName && !exclude.Matches(c.Exclude, at) {
+			return &Difference{at, "the copy lacks it"}
+		}
+		return nil
+	})
+}
+
+// differs says in what an inode and its copy differ.
+func (c *comparer) differs(ctx context.Context, a dfs.Attr, have *tree.Record) (string, error) {
+	want, done, err := read(ctx, c.fs, a)
+	defer done()
+	shown := slices.DeleteFunc(slices.Clone(have.Xattrs), func(x tree.Xattr) bool { return x.Name == dfs.XattrCapability })
+	switch {
+	case err != nil:
+		return "", err
+	case want.Mode != have.Mode || want.UID != have.UID || want.GID != have.GID || want.Protections != have.Protections:
+		return "type, mode, owner or flags differ", nil
+	case want.Size != have.Size || want.Target != have.Target || want.Rdev != have.Rdev:
+		return "size, target or device differ", nil
+	case want.Mtime != have.Mtime:
+		return "the mtimes differ", nil
+	case !slices.EqualFunc(want.Xattrs, shown, func(x, y tree.Xattr) bool { return x.Name == y.Name && bytes.Equal(x.Value, y.Value) }):
+		return "the extended attributes differ", nil
+	case c.Holes && !slices.Equal(want.Data, have.Data):
+		return "the holes differ", nil
+	case !a.IsDir() && max(want.Links, have.Links) > 1:
+		if cmp.Or(c.copyOf[want.ID], have.ID) != have.ID || cmp.Or(c.originalOf[have.ID], want.ID) != want.ID {
+			return "the hard links differ", nil
+		}
+		c.copyOf[want.ID], c.originalOf[have.ID] = have.ID, want.ID
+	}
+	return c.bytesDiffer(ctx, want, have)
+}
+
+// bytesDiffer reads where either side has data.
+func (c *comparer) bytesDiffer(ctx context.Context, want, have *tree.Record) (string, error) {
+	ranges := slices.Concat(want.Data, have.Data)
+	slices.SortFunc(ranges, func(a, b tree.Range) int { return cmp.Compare(a.Off, b.Off) })
+	var off int64
+	for _, r := range ranges {
+		for off = max(off, r.Off); off < r.End; {
+			n := min(r.End-off, blockBytes)
+			if err := cmp.Or(c.Pace(ctx, int(n)), want.Content.ReadAt(ctx, c.want[:n], off), have.Content.ReadAt(ctx, c.have[:n], off)); err != nil {
+				return "", err
+			} else if !bytes.Equal(c.want[:n], c.have[:n]) {
+				return fmt.Sprintf("some of the %d bytes at %d differ", n, off), nil
+			}
+			off += n
+			c.Advance(0, uint64(n))
+		}
+	}
+	return "", nil
+}

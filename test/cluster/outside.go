@@ -1,0 +1,51 @@
+package cluster
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"dfs/auth"
+	"dfs/client"
+	metaserver "dfs/meta/server"
+	"dfs/proto/authpb"
+)
+
+// Access returns how a program of another module reaches a cluster in memory as an admin, by a network of its own.
+func (c *Cluster) Access(name string) (client.Config, *Wire) {
+	w, cfg := &Wire{name: name, under: c.dialer(name)}, c.clientConfig(0)
+	if cfg.Dialer, cfg.Keys = w.dial, auth.NewRing(); c.o.Security != metaserver.SecurityNone {
+		cfg.Keys = c.admin()
+	}
+	return cfg, w
+}
+
+// Outage ends all connections, or makes them silent, until mend.
+func (w *Wire) Outage(silent bool) (mend func()) {
+	w.cut(silent)
+	return w.mend
+}
+
+func (c *Cluster) token(req *authpb.NewTokenRequest) *auth.Token {
+	c.t.Helper()
+	var t auth.Token
+	err := c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		r, err := authpb.NewAuthClient(conn).NewToken(ctx, req)
+		if err == nil {
+			t, err = auth.ParseToken(r.Token)
+		}
+		return err
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return &t
+}
+
+// tokenOf makes a token for a chunk server in memory, which cannot read the files of a master.
+func (c *Cluster) tokenOf(s *chunk) *auth.Token {
+	if s.token == nil && c.o.Mem && c.o.Security == metaserver.SecurityRequired {
+		s.token = c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Chunk)}})
+	}
+	return s.token
+}
