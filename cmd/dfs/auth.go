@@ -118,7 +118,7 @@ certificate authority (CA), and so all rights.
 					return err
 				}
 			}
-			if path != "" {
+			if everything := path == "/" && slices.Contains(req.Roles, uint32(auth.Mirror)); path != "" && !everything {
 				if req.Area, err = g.prepareArea(cmd, path); err != nil {
 					return err
 				}

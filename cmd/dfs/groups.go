@@ -13,8 +13,9 @@ func groupByTask(root *cobra.Command) {
 		{"Set up a cluster", "dev setup config"},
 		{"Monitor and troubleshoot", "status health page top trace doctor where clients jobs bench debug"},
 		{"Manage servers and redundancy", "servers disks master policy check drill meta"},
-		{"Get files and space back", "snapshot trash log purge free-space"},
-		{"Work with files", "import clone remove du cache lock"},
+		{"Get files and space back", "snapshot trash diff log purge free-space"},
+		{"Copy to and from other places", "backup mirror import"},
+		{"Work with files", "clone remove du cache lock"},
 		{"Control access and tenants", "auth quota s3 volumes"},
 	} {
 		root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})

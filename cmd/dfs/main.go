@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs/cmd/dfs/internal/command"
+	"dfs/cmd/dfs/internal/copies"
 	"dfs/cmd/dfs/internal/history"
 	"dfs/cmd/dfs/internal/inbound"
 	"dfs/internal/cli"
@@ -95,6 +96,7 @@ func newCommand() *cobra.Command {
 		newMan(),
 	)
 	root.AddCommand(history.Commands(&g.Env)...)
+	root.AddCommand(copies.Commands(&g.Env, inbound.Restore(&g.Env))...)
 	groupByTask(root)
 	return root
 }

@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/cmd/dfs/internal/command"
+	"dfs/cmd/dfs/internal/copies"
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/internal/text"
@@ -42,6 +43,7 @@ type statusView struct {
 	Backlog  backlogView     `json:"backlog"`
 	Sessions []sessionView   `json:"sessions"`
 	Mutes    []muteView      `json:"mutes"`
+	Copies   []copies.Age    `json:"copies,omitempty"`
 }
 
 // muteView is a health code that does not count, with the reasons that it hides now.
@@ -235,7 +237,7 @@ func viewOf(r *adminpb.StatusReply) statusView {
 	v := statusView{
 		Schema: "dfs.status/v1", Cluster: dfs.ClusterID(r.Cluster).String(), Health: r.Health,
 		Leader: r.Leader, Term: r.Term, Commit: r.Commit, Quorum: r.Quorum, Epoch: r.Epoch, Version: r.Version, Level: r.Level,
-		Capacity: capacityOf(r), Mutes: []muteView{},
+		Capacity: capacityOf(r), Mutes: []muteView{}, Copies: copies.Ages(r.Copies),
 		Inodes: r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
 		Reasons: reasonsOf(r.Reasons), Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
 	}
@@ -303,6 +305,9 @@ func (v *statusView) print(w io.Writer, wide bool) {
 	}
 	for _, g := range v.Groups {
 		fmt.Fprintf(w, "groups    %s: %s\n", g.Policy, g.text())
+	}
+	for _, c := range v.Copies {
+		fmt.Fprintln(w, c)
 	}
 	fmt.Fprintln(w)
 	masterTable(v.Masters).Print(w, wide)

@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,11 +40,10 @@ func (g *Env) AskVia(ctx context.Context, path, way string, question *adminpb.Qu
 	if err != nil {
 		return err
 	}
-	name := dfs.XattrAsk + base64.RawURLEncoding.EncodeToString(b)
 	value, err := onMount(ctx, g, path, find, func() ([]byte, error) {
 		buf := make([]byte, dfs.XattrMax)
 		for {
-			n, err := unix.Lgetxattr(way, name, buf)
+			n, err := ask(way, b, buf)
 			if !errors.Is(err, unix.EINTR) {
 				return buf[:max(n, 0)], err
 			}
@@ -59,6 +60,18 @@ func (g *Env) AskVia(ctx context.Context, path, way string, question *adminpb.Qu
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return proto.Unmarshal(value, answer)
+}
+
+// ask puts a question in the name of an extended attribute. One that is too long for that goes as dfs.XattrOrder says.
+func ask(path string, question, answer []byte) (int, error) {
+	name := dfs.XattrAsk + base64.RawURLEncoding.EncodeToString(question)
+	if len(name) > dfs.NameMax {
+		name = dfs.XattrOrder + strconv.FormatUint(rand.Uint64(), 36)
+		if err := unix.Lsetxattr(path, name, question, 0); err != nil {
+			return 0, err
+		}
+	}
+	return unix.Lgetxattr(path, name, answer)
 }
 
 // OnMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.

@@ -15,5 +15,5 @@ type verbs struct {
 // Commands returns the commands for snapshots and the trash.
 func Commands(env *command.Env) []*cobra.Command {
 	g := &verbs{env, anchors{}}
-	return []*cobra.Command{withHistorySpace(g, newSnapshot(g)), newLog(g), newTrash(g), newPurge(g), newFreeSpace(g)}
+	return []*cobra.Command{withHistorySpace(g, newSnapshot(g)), newDiff(g), newLog(g), newTrash(g), newPurge(g), newFreeSpace(g)}
 }

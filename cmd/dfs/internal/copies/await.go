@@ -1,0 +1,83 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/cmd/dfs/internal/command"
+	"dfs/internal/cli"
+	"dfs/proto/mirrorpb"
+)
+
+var errUnattended = errors.New("no dfs-mirror runs in this cluster: the work begins when you start one, as by 'dfs setup mirror'")
+
+// lineEvery is the time between lines of progress, without a terminal.
+const lineEvery = 10 * time.Second
+
+// await shows the progress of a copy until ended says so, and returns the copy as it is then.
+func (g *verbs) await(cmd *cobra.Command, was *mirrorpb.Copy, ended func(*mirrorpb.Copy) bool) (*mirrorpb.Copy, error) {
+	hints, terminal := cmd.ErrOrStderr(), command.IsTerminal(os.Stderr)
+	for version, shown := uint64(0), time.Now(); ; {
+		list, err := g.list(cmd.Context(), version)
+		if terminal {
+			fmt.Fprint(cli.Raw(hints), "\r\x1b[K")
+		}
+		if cmd.Context().Err() != nil {
+			return nil, fmt.Errorf("interrupted; the work goes on, as 'dfs %s list' shows", g.noun)
+		}
+		i := slices.IndexFunc(list.GetCopies(), func(c *mirrorpb.Copy) bool { return c.Id == was.Id })
+		if i < 0 {
+			return nil, cmp.Or(err, fmt.Errorf("the %s has been removed", g.noun))
+		}
+		switch c := list.Copies[i]; {
+		case ended(c):
+			return c, nil
+		case c.Paused || c.Kind != was.Kind:
+			return nil, fmt.Errorf("the %s has been %s meanwhile", g.noun, stateOf(c))
+		case c.NeedsWorker() && list.Unattended:
+			return nil, errUnattended
+		case terminal:
+			fmt.Fprint(hints, progressText(c.Progress))
+		case c.Progress != nil && time.Since(shown) >= lineEvery:
+			shown = time.Now()
+			fmt.Fprintln(hints, progressText(c.Progress))
+		}
+		version = list.Version
+	}
+}
+
+func (g *verbs) awaitRound(cmd *cobra.Command, ordered *mirrorpb.Copy) error {
+	n := ordered.Orders.Rounds
+	c, err := g.await(cmd, ordered, func(c *mirrorpb.Copy) bool {
+		return c.State.Done.Rounds >= n || c.State.Tried.Rounds >= n && c.State.Error != ""
+	})
+	switch {
+	case err != nil:
+	case c.State.Done.Rounds < n:
+		err = fmt.Errorf("the round with %s has failed, and will be tried again: %s", c.Plan.Place, c.State.Error)
+	case c.State.Base.GetUnflushed():
+		err = errors.New("the round has ended, but may lack the last changes of a mount that did not write back in time: see 'dfs status' at the source")
+	}
+	return err
+}
+
+func (g *verbs) awaitVerification(cmd *cobra.Command, ordered *mirrorpb.Copy) error {
+	n := ordered.Orders.Verifies
+	c, err := g.await(cmd, ordered, func(c *mirrorpb.Copy) bool { return c.State.Tried.Verifies >= n })
+	switch {
+	case err != nil:
+	case c.State.Done.Verifies >= n:
+		fmt.Fprintln(cmd.ErrOrStderr(), "the copy equals its source's snapshot")
+	case c.State.VerifyError != "":
+		err = fmt.Errorf("cannot verify: %s", c.State.VerifyError)
+	default:
+		err = fmt.Errorf("the copy differs from its source: %s; a round now reads everything again, so verify once more", c.State.Differs)
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/cmd/dfs/internal/command"
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+func (g *verbs) newPromote() *cobra.Command {
+	var at string
+	cmd := g.onCopies(&cobra.Command{
+		Use:   "promote",
+		Short: "Make a mirror writable, and stop following its source",
+		Long: `Undoes half a round, sets the quotas, schedules and buckets of the source, and makes the folder
+writable. It does not ask the source. To lose nothing, run 'dfs mirror demote' there first.
+
+At a demoted source, this makes the folder writable again.`,
+		Example: "  dfs mirror promote /mnt/dfs/site\n  dfs mirror promote /mnt/dfs/site --at 14:05",
+	}, func(cmd *cobra.Command, list []*mirrorpb.Copy) error {
+		list = prefer(list, (*mirrorpb.Copy).NeedsWorker)
+		for _, c := range list {
+			if err := g.promote(cmd, c, at); err != nil {
+				return err
+			}
+		}
+		return g.show(cmd, list...)
+	})
+	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
+	return cmd
+}
+
+func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err error) {
+	req, hints := &mirrorpb.ControlRequest{Copy: c.Id, Verb: mirrorpb.ControlRequest_PROMOTE}, cmd.ErrOrStderr()
+	if cmd.Flags().Changed("at") {
+		if req.Snapshot, err = g.snapshotAt(cmd.Context(), c, at); err != nil {
+			return err
+		}
+	}
+	ordered, err := g.control(cmd.Context(), req)
+	if err != nil || c.Kind != mirrorpb.Copy_MIRROR {
+		return err
+	}
+	if c, err = g.await(cmd, ordered, func(c *mirrorpb.Copy) bool { return c.State.Tried.Promotes >= ordered.Orders.Promotes }); err != nil {
+		return err
+	} else if c.Kind != mirrorpb.Copy_PROMOTED {
+		return fmt.Errorf("the promotion has failed, and will be tried again: %s", c.State.Error)
+	}
+	fmt.Fprintf(hints, "%s is writable, with the source's files as of %s.\n", cli.Printable(string(c.Path)), command.TimeText(timeOf(c.State.FreshNanos)))
+	if c.State.Base.GetFinal() {
+		fmt.Fprintln(hints, "The source was demoted by then.")
+	} else {
+		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
+	}
+	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them.")
+	if c.State.Note != "" {
+		return errors.New(c.State.Note)
+	}
+	return nil
+}
+
+func (g *verbs) snapshotAt(ctx context.Context, c *mirrorpb.Copy, when string) (uint64, error) {
+	if c.Kind != mirrorpb.Copy_MIRROR {
+		return 0, cli.Usagef("--at is for a folder that still follows its source: see 'dfs snapshot restore'")
+	}
+	list, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
+	if err != nil {
+		return 0, err
+	}
+	limit, noTime := input.Moment(when, time.Now())
+	var best *adminpb.Snapshot
+	var newest time.Time
+	for _, s := range list.Snapshots { // a rollback adds one of an earlier moment
+		moment, err := mirrorpb.MomentOf(s.Name)
+		if err == nil && s.By == mirrorpb.MirrorAuthor && (s.Name == when || noTime == nil && !moment.After(limit) && !moment.Before(newest)) {
+			best, newest = s, moment
+		}
+	}
+	if best == nil {
+		return 0, cli.Usagef("--at=%s: want the name of a round's snapshot, or a time after the oldest: see 'dfs snapshot list --path'", when)
+	}
+	return best.Number, nil
+}
+
+func (g *verbs) newDemote() *cobra.Command {
+	cmd := g.onCopies(&cobra.Command{
+		Use:   "demote",
+		Short: "Make a source read-only, and wait until its mirrors have everything",
+		Long: `Run this at the source, for a planned move. Stop its programs first: their writes fail from
+now on. When the command has returned, 'dfs mirror promote' at the target loses nothing.`,
+	}, func(cmd *cobra.Command, list []*mirrorpb.Copy) (err error) {
+		list = prefer(list, func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_SOURCE })
+		for i := 0; err == nil && i < len(list); i++ {
+			list[i], err = g.control(cmd.Context(), &mirrorpb.ControlRequest{Copy: list[i].Id, Verb: mirrorpb.ControlRequest_DEMOTE})
+		}
+		for i := 0; err == nil && !g.noWait && i < len(list); i++ {
+			fmt.Fprintf(cmd.ErrOrStderr(), "The folder is read-only. Waiting for the last round of the mirror on %s; 'dfs mirror list' there shows it.\n", cli.Printable(list[i].Plan.Place))
+			list[i], err = g.await(cmd, list[i], func(c *mirrorpb.Copy) bool {
+				return c.Fence != mirrorpb.Copy_CLOSED || c.State.Base.GetNumber() > c.FencedAfter
+			})
+			if err == nil && list[i].Fence != mirrorpb.Copy_CLOSED {
+				err = errors.New("the demotion has been undone meanwhile")
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return g.show(cmd, list...)
+	})
+	g.noWaitFlag(cmd)
+	return cmd
+}
