@@ -45,16 +45,16 @@ func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 		say := func(code, message, next string) {
 			list = append(list, &adminpb.HealthReason{Code: code, Message: describe(c) + message, Next: next})
 		}
-		late, differs := "MIRROR_LATE", "MIRROR_DIFFERS"
-		if c.Kind == mirrorpb.Copy_BACKUP {
-			late, differs = "BACKUP_LATE", "BACKUP_DIFFERS"
+		backup := c.Kind == mirrorpb.Copy_BACKUP
+		if message, next := l.whyLate(c); backup && l.isLate(c) {
+			say("BACKUP_LATE", message, next)
+		} else if l.isLate(c) {
+			say("MIRROR_LATE", message, next)
 		}
-		if l.isLate(c) {
-			message, next := l.whyLate(c)
-			say(late, message, next)
-		}
-		if c.State.Differs != "" && c.NeedsWorker() {
-			say(differs, fmt.Sprintf(" has failed a verification: %s", c.State.Differs), fmt.Sprintf("a round reads everything again; afterwards run 'dfs %s verify'", c.Noun()))
+		if message := " has failed a verification: " + c.State.Differs; backup && c.State.Differs != "" {
+			say("BACKUP_DIFFERS", message, "run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'")
+		} else if c.NeedsWorker() && c.State.Differs != "" {
+			say("MIRROR_DIFFERS", message, "a round repairs it; afterwards run 'dfs mirror verify'")
 		}
 		if c.State.Spared != 0 && c.NeedsWorker() {
 			say("MIRROR_REPLACED", " has lost or replaced a quarter of its bytes in one round, and keeps the snapshot from before", "if that was meant, run 'dfs mirror accept'")

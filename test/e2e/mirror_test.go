@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+func (h history) startMirror() {
+	must(h.t, buildMirror())
+	p := h.process("mirror", "dfs-mirror", "--masters", strings.Join(h.addrs, ","), "--dir", h.cluster.dir+"/mirror")
+	h.t.Cleanup(p.kill)
+	must(h.t, p.start())
+}
+
+// fillSite makes a tree with all that a copy must keep, and changeSite changes it in ten ways.
+const (
+	fillSite = `mkdir -p site/d/e site/private; cd site; for f in append rewrite remove move chmod link same d/e/f private/f "$(printf 'a\377')"; do echo one >"$f"; done
+		head -c 3000000 /dev/urandom >large; ln -s /etc sym; mkfifo fifo; mknod null c 1 3; echo x | dd of=sparse bs=1M seek=9; chmod 700 private
+		chown -h 7:8 sparse sym; chmod 6755 sparse; setcap cap_net_raw+p move; setfacl -dm g:9:rx d; setfattr -n user.a -v b d large; touch -d @1 same; cd ..; `
+	changeSite = `cd site; echo two >>append; echo three >rewrite; echo new >private/new; rm remove; mv move d/moved; mv d/e e; chmod 600 chmod; ln link d/link
+		echo page | dd of=large bs=4096 seek=2 conv=notrunc; echo two >same; touch -d @1 same; cd ..; `
+	sameTrees = `same() { rsync -niaHAXc --delete $1/ $2 >all; sed '/ \.\/$/d' all >said; cat said; test ! -s said; }; `
+)
+
+func TestDiffAndBackupAsTheManualHasThem(t *testing.T) {
+	h := newHistory(t)
+	tool(t, "restic", "restic")
+	h.startMirror()
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest; " + sameTrees
+	h.run(0, env+fillSite+`echo secret >pw; dfs quota set site 1GiB; dfs backup add site $V/site --password-file pw --every 1h; dfs snapshot create one; `+changeSite+`
+		dfs diff site --since one | LC_ALL=C sort >got; diff got - <<END
+added     private/new
+changed   append  (data, mtime)
+changed   chmod  (mode)
+changed   large  (data, mtime)
+changed   rewrite  (data, mtime)
+changed   same  (data)
+linked    d/link  <- link
+moved     d/moved  <- move
+moved     e/  <- d/e
+removed   remove
+END
+		dfs snapshot create two; dfs diff --root /site --since one --until two --ranges -o json | grep '"large".*8192,5'
+		dfs backup now site; dfs backup verify site; dfs status | grep '^backup  */site .* old'; test $(ls site/.dfs-snapshots | grep -c for-diff) = 0
+		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
+		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored`,
+		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
+		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
+	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,
+		`test $(dfs diff deep --since two | wc -l) = 202`)
+}
+
+func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	a.startMirror()
+	b.startMirror()
+	env := "B=" + b.dir + " MA=" + a.addrs[0] + " MB=" + b.addrs[0] + "; " + sameTrees
+	a.run(0, env+fillSite+`dfs auth token --masters $MA --role mirror --path /site --uses 1 -o name >token
+		dfs mirror add $MA $B/site --token-file token --every 5m; same site $B/site; `+
+		failsWith("touch $B/site/new", "Read-only")+failsWith("dd if=token of=$B/site/append conv=notrunc", "Read-only")+changeSite+`
+		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; echo unsent >site/unsent
+		dfs mirror promote $B/site; echo new >$B/site/new
+		dfs auth token --masters $MB --role mirror --path /site --uses 1 -o name >token
+		dfs mirror add $MB site --token-file token --rejoin >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
+		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
+		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))
+}
