@@ -56,7 +56,7 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 	a.startMirror()
 	b.startMirror()
 	env := "B=" + b.dir + " MA=" + a.addrs[0] + " MB=" + b.addrs[0] + "; " + sameTrees
-	a.run(0, env+fillSite+`dfs auth token --masters $MA --role mirror --path /site --uses 1 -o name >token
+	a.run(0, env+fillSite+`dfs auth require --masters $MA; dfs auth require --masters $MB; dfs auth token --masters $MA --role mirror --path /site --uses 1 -o name >token
 		dfs mirror add $MA $B/site --token-file token --every 5m; same site $B/site; `+
 		failsWith("touch $B/site/new", "Read-only")+failsWith("dd if=token of=$B/site/append conv=notrunc", "Read-only")+changeSite+`
 		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; echo unsent >site/unsent
