@@ -84,6 +84,9 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if !old && in.XattrBytes+uint32(len(o.Name))+1 > dfs.XattrMax {
 		return Reply{}, dfs.ENOSPC // listxattr(2) could not list them all
 	}
+	if err := tx.checkXattrRoom(in, o.Name, len(o.Value)); err != nil {
+		return Reply{}, err
+	}
 	in.KeepFolder()
 	if isACL {
 		err = o.setACL(tx, in, list)
@@ -232,4 +235,26 @@ func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 		}
 	}
 	return names, err
+}
+
+// Quotas count files, and not their attributes. So a file takes only short values once it has xattrsMax, which need no scan.
+const (
+	xattrsMax  = 1 << 20
+	xattrShort = 256
+)
+
+func (tx *tx) checkXattrRoom(in *row.Inode, name string, sum int) error {
+	if sum <= xattrShort || in.XattrBytes == 0 || tx.memo.level < TrustLevel {
+		return nil
+	}
+	return tx.t.Scan(row.Key1(row.KindXattr, uint64(in.Ino)), row.After(row.KindXattr, uint64(in.Ino)), func(k, b []byte) (bool, error) {
+		value, err := row.DecodeXattr(b)
+		if string(k[9:]) != name && len(value) > xattrShort {
+			sum += len(value)
+		}
+		if sum > xattrsMax {
+			err = dfs.ENOSPC
+		}
+		return true, err
+	})
 }
