@@ -13,8 +13,9 @@ import (
 
 // Across a border or out of the trash, mv(1) copies a folder and removes it. Its user sees a rename, and expects a private
 // target to close the old versions too. So the copy becomes the heir of its source, as a restored folder does. The state
-// knows the copy by its name: the same session has just been refused a rename to it. The copy of a file continues its
-// source as a restored file does, so that a purge takes both.
+// knows the copy by its name: the same user has just been refused a rename to it, perhaps in an earlier session of the mount.
+// The copy of a file continues its source as a restored file does, so that a purge finds both. All that is a guess, since mv
+// may have failed: it may close old versions, but never destroys one without the admin's word.
 
 // moveSlots bounds MoveTable, where a note stays if no copy follows. It has to last only until mv's next call.
 const moveSlots = 1 << 16
@@ -22,7 +23,7 @@ const moveSlots = 1 << 16
 // moveNote reads the entry for a name. If that is about this name, its value is the prefix, and then the source.
 func (tx *tx) moveNote(dir *row.Inode, name string) (e Entry, prefix []byte, err error) {
 	hash, prefix := tx.v.Hash(name), make([]byte, 0, 4*8)
-	for _, n := range [...]uint64{uint64(tx.c.Session), uint64(dir.Ino), hash} {
+	for _, n := range [...]uint64{uint64(tx.c.Cred.UID), uint64(dir.Ino), hash} {
 		prefix = binary.BigEndian.AppendUint64(prefix, n)
 	}
 	if tx.memo.moves == nil {
@@ -69,7 +70,7 @@ func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
 	if source == nil || source.Nlink == 0 && source.Trashed == 0 || source.Type() != in.Type() {
 		return err
 	}
-	return cmp.Or(tx.inherit(in, source, 0), tx.noteOrigin(in, source, dir, name))
+	return cmp.Or(tx.inherit(in, source, 0), tx.noteOrigin(in, source, dir, name, true))
 }
 
 // takeMoved returns what is being moved to a name: the top of a tree by its note, and the rest by the source of its parent.

@@ -102,7 +102,7 @@ func (o *Recover) target(tx *tx, from *row.Inode, snapshot uint64) (*row.Inode, 
 	in.Rdev, in.Layout, in.Area, in.Target = from.Rdev, from.Layout, parent.Area, from.Target
 	in.S3 = from.S3.Copied()
 	tx.created(in)
-	return in, cmp.Or(tx.inherit(in, from, snapshot), tx.noteOrigin(in, from, parent, o.Name), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
+	return in, cmp.Or(tx.inherit(in, from, snapshot), tx.noteOrigin(in, from, parent, o.Name, false), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

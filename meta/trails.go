@@ -117,14 +117,14 @@ func (tx *tx) noteHeir(heir, old *row.Inode, snapshot uint64) error {
 }
 
 // noteOrigin notes that a restored file continues an old one, and its name: it may be gone again before a snapshot sees it.
-func (tx *tx) noteOrigin(heir, old, dir *row.Inode, name string) error {
+func (tx *tx) noteOrigin(heir, old, dir *row.Inode, name string, guessed bool) error {
 	if heir.IsDir() {
 		return nil
 	}
 	return tx.changeTrail(heir, func(t *trail.Trail, _ bool) (bool, error) {
 		e, readErr := tx.v.Entry(TrailTable, uint64(old.Ino))
 		before, err := trail.Decode(e.Value)
-		t.Origin = cmp.Or(before.Origin, old.Ino)
+		t.Origin, t.Guessed = cmp.Or(before.Origin, old.Ino), before.Guessed || guessed
 		if err = cmp.Or(readErr, err); err != nil {
 			return false, err
 		}

@@ -282,8 +282,13 @@ func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
 		err = tx.remove(old, 0)
 	}
 	var rep Reply
+	was, _ := tx.v.TrashRow(in.Trashed, in.Ino) // trashVictim has just read both
+	from, _ := tx.v.InodeRow(in.Trashed)
 	if err == nil {
 		rep, err = tx.untrash(in, o.NewParent, o.NewName, false, o.Flags == 0)
+	}
+	if (err == nil || err == dfs.EXDEV) && !in.IsDir() && from != nil { // its older versions may be other inodes there
+		err = cmp.Or(tx.noteMove(in, from, was.Name, from, was.Name), err)
 	}
 	if to, _ := tx.v.InodeRow(o.NewParent); err == dfs.EXDEV && to != nil { // the refusal has just read it
 		err = cmp.Or(tx.expectCopy(in, to, o.NewName), err)

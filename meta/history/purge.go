@@ -131,7 +131,7 @@ func straysText(v meta.View, strays []purge.Stray) (string, error) {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("files that have lived on at other paths lose their snapshots and trash there too: %d, such as %s", len(strays), strings.Join(paths, ", ")), nil
+	return fmt.Sprintf("files that have lived on at other paths, or that mv may have copied from there, lose their snapshots and trash there too: %d, such as %s", len(strays), strings.Join(paths, ", ")), nil
 }
 
 // snapshotsAt lists the snapshots that may have a target, and with below also those of the folders that were below it.

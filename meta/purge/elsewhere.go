@@ -17,7 +17,7 @@ import (
 // A Stray is such a file.
 type Stray struct {
 	Ino      dfs.Ino
-	Restored bool   // it is a restored copy, or has one
+	Restored bool   // it is a copy by a restore or by mv, or has one
 	snapshot uint64 // that has it at its other path; 0: the present or the trash has
 }
 
@@ -30,8 +30,7 @@ func (s *search) notePredecessor(ino dfs.Ino, copied int64) error {
 	if last.Inode == nil {
 		return err
 	}
-	moved := last.Area != s.home.area && last.Mtime.Time().UnixNano() <= copied // mv removes its source only after the copy
-	if moved || last.Ctime.Time().UnixNano() <= copied {
+	if last.Ctime.Time().UnixNano() <= copied {
 		s.seen[ino] = predecessor
 	}
 	return err
@@ -71,9 +70,8 @@ func (x Stray) Path(v meta.View) (string, error) {
 
 // home is where the target is today. The search also follows a folder above the target that has been renamed.
 type home struct {
-	way  map[dfs.Ino]bool // the folders that lead there
-	top  dfs.Ino          // the target itself; 0: it is gone
-	area dfs.Ino          // of the last folder on the way that exists
+	way map[dfs.Ino]bool // the folders that lead there
+	top dfs.Ino          // the target itself; 0: it is gone
 }
 
 func homeOf(v meta.View, place meta.Target) home {
@@ -84,7 +82,6 @@ func homeOf(v meta.View, place meta.Target) home {
 	for _, name := range place.Names() {
 		next, _ := v.Lookup(dfs.Cred{}, h.top, name) // an error only makes more files strays
 		h.top, h.way[next.Ino] = next.Ino, true
-		h.area = cmp.Or(next.Area, h.area)
 	}
 	return h
 }

@@ -37,6 +37,7 @@ type visit struct {
 	folder dfs.Ino
 	rest   string
 	source bool // only a copy of it, or of a folder above it, was there
+	guess  bool // and only a refused rename says that it is a copy
 }
 
 type search struct {
@@ -46,25 +47,26 @@ type search struct {
 	uploads *uploadSearch // nil: not wanted
 	stop    func() error
 
-	until   map[visit]trail.Moment
-	todo    []visit
-	queued  map[visit]bool
-	ofArea  map[dfs.Ino][]uint64 // numbers of snapshots
-	files   map[dfs.Ino]bool     // true: it is counted
-	seen    map[dfs.Ino]uint64   // the last snapshot up to which a file was at the target
-	here    map[dfs.Ino]bool     // the target has the file today, or in its trash
-	before  map[dfs.Ino]uint64   // as seen, for the sources of copies
-	home    home
-	source  bool // of the visit that is being read
-	away    bool // the folder that is being read has another path today
-	folders bool
+	until         map[visit]trail.Moment
+	todo          []visit
+	queued        map[visit]bool
+	ofArea        map[dfs.Ino][]uint64 // numbers of snapshots
+	files         map[dfs.Ino]bool     // true: it is counted
+	seen          map[dfs.Ino]uint64   // the last snapshot up to which a file was at the target
+	here          map[dfs.Ino]bool     // the target has the file today, or in its trash
+	before        map[dfs.Ino]uint64   // as seen, for the sources of copies
+	guessed       map[dfs.Ino]bool     // a guess has brought the file in, or its origin
+	home          home
+	source, guess bool // of the visit that is being read
+	away          bool // the folder that is being read has another path today
+	folders       bool
 }
 
 func newSearch(v meta.View, stop func() error) *search {
 	return &search{
 		v: v, stop: stop,
 		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
-		seen: map[dfs.Ino]uint64{}, before: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{},
+		seen: map[dfs.Ino]uint64{}, before: map[dfs.Ino]uint64{}, here: map[dfs.Ino]bool{}, guessed: map[dfs.Ino]bool{},
 	}
 }
 
@@ -97,17 +99,21 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 	direct := maps.Clone(s.files)
 	copied := s.trails.addRestored(s.files)
 	for _, ino := range slices.Sorted(maps.Keys(s.files)) {
+		if t := s.trails.of[ino]; t.Guessed || s.guessed[ino] && t.Origin != 0 {
+			s.guessed[t.Origin] = true
+		}
 		if err := cmp.Or(stop(), s.count(&c, ino)); err != nil {
 			return c, err
 		}
 	}
 	for _, ino := range c.Inodes {
 		at, restored := copied[ino]
-		if s.seen[ino] == 0 {
+		guessed := s.guessed[ino] || s.guessed[s.trails.of[ino].Origin]
+		if s.seen[ino] == 0 && !guessed {
 			err = s.notePredecessor(ino, at)
 		}
 		s.seen[ino] = max(s.seen[ino], s.before[ino])
-		if err = cmp.Or(err, stop(), s.noteStray(&c, ino, restored)); err != nil {
+		if err = cmp.Or(err, stop(), s.noteStray(&c, ino, restored || guessed)); err != nil {
 			return c, err
 		}
 	}
@@ -185,7 +191,9 @@ func (s *search) begin(place meta.Target, snapshots []meta.Snapshot) {
 func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
 	if !dir {
 		if rest == "" {
-			if s.files[ino] = false; s.source {
+			if s.files[ino] = false; s.guess {
+				s.guessed[ino] = true
+			} else if s.source {
 				s.before[ino] = max(s.before[ino], until.Snapshot)
 			} else if !s.away {
 				s.seen[ino] = max(s.seen[ino], until.Snapshot)
@@ -196,7 +204,7 @@ func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
 	if s.folders = s.folders || rest == ""; rest == "" && !s.below {
 		return
 	}
-	at := visit{ino, rest, s.source}
+	at := visit{ino, rest, s.source, s.guess}
 	had := s.until[at]
 	until = trail.Moment{Snapshot: max(had.Snapshot, until.Snapshot), Nanos: max(had.Nanos, until.Nanos)}
 	if s.until[at] = until; until != had && !s.queued[at] {
@@ -218,7 +226,7 @@ func (s *search) seenIn(snapshot uint64, folder dfs.Ino, above trail.Moment) tra
 // read adds what a folder had.
 func (s *search) read(at visit) error {
 	s.addSource(at)
-	s.source = at.source
+	s.source, s.guess = at.source, at.guess
 	first, rest, _ := strings.Cut(at.rest, "/")
 	names := []string{first}
 	if first != "" && rest == "" && !object.IsEscaped(first) { // the object "a" beside the folder "a"
@@ -253,7 +261,7 @@ func (s *search) addSource(at visit) {
 	if old.name == trail.Restored { // it may have lived on elsewhere after that snapshot
 		old.to = s.seenIn(old.to.Snapshot, old.ino, old.to)
 	}
-	s.source = true
+	s.source, s.guess = true, at.guess || old.name == trail.Moved
 	s.add(old.ino, true, at.rest, old.to)
 }
 
@@ -274,7 +282,7 @@ func (s *search) readPresent(at visit, name, rest string) error {
 	add := func(ino dfs.Ino, dir, inTime bool) {
 		if dir && s.trails.lastMove(ino) <= until.Nanos || !dir && inTime {
 			s.add(ino, dir, rest, until)
-			s.here[ino] = s.here[ino] || rest == "" && !s.away
+			s.here[ino] = s.here[ino] || rest == "" && !s.away && !s.guess
 		}
 	}
 	return cmp.Or(eachName(s.v, at.folder, name, func(ino dfs.Ino, dir bool) { add(ino, dir, until == trail.Now) }),

@@ -36,8 +36,9 @@ type Place struct {
 
 // Trail is the record of one inode. That of a folder may be empty: other trails lead through it, so its removal must be noted.
 type Trail struct {
-	Dir    bool
-	Origin dfs.Ino // of a restored file: the first of the files that it continues
+	Dir     bool
+	Origin  dfs.Ino // of a restored file: the first of the files that it continues
+	Guessed bool    // only a refused rename says that it does
 	// Places has, oldest first, the names that a folder has lost. For a file it has those from a rename or a link that no
 	// rename has taken away again, so that the removal of a file needs no note.
 	Places []Place
@@ -83,7 +84,7 @@ func (t *Trail) Drop(folder dfs.Ino, names ...string) {
 
 // The first byte of an encoded trail, and the sizes of its fixed parts.
 const (
-	ofFile, ofFolder = 1, 2
+	ofFile, ofFolder, ofGuessed = 1, 2, 3
 
 	headBytes  = 1 + 8
 	placeBytes = 3 * 8
@@ -94,6 +95,8 @@ func (t *Trail) Encode() []byte {
 	b := binary.BigEndian.AppendUint64([]byte{ofFile}, uint64(t.Origin))
 	if t.Dir {
 		b[0] = ofFolder
+	} else if t.Guessed {
+		b[0] = ofGuessed
 	}
 	for _, p := range slices.Concat(t.Places, t.Heirs, t.Left) {
 		for _, n := range [...]uint64{uint64(p.Folder), p.At.Snapshot, uint64(p.At.Nanos)} {
@@ -111,11 +114,11 @@ func Decode(b []byte) (t Trail, err error) {
 	if len(b) == 0 {
 		return t, nil
 	}
-	if len(b) < headBytes || b[0] != ofFile && b[0] != ofFolder {
+	if len(b) < headBytes || b[0] < ofFile || b[0] > ofGuessed {
 		return t, errDamaged
 	}
 	number := binary.BigEndian.Uint64
-	t.Dir, t.Origin = b[0] == ofFolder, dfs.Ino(number(b[1:]))
+	t.Dir, t.Guessed, t.Origin = b[0] == ofFolder, b[0] == ofGuessed, dfs.Ino(number(b[1:]))
 	for b = b[headBytes:]; len(b) > 0; {
 		name, rest, found := bytes.Cut(b[min(placeBytes, len(b)):], []byte{0})
 		if !found {

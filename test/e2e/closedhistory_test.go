@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dfs/test/s3client"
 )
 
@@ -157,16 +159,34 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
 	newHistory(t).run(0, "mkdir q r d; dfs quota set q 1G; dfs quota set r 1G; echo secret | tee s t old d/s; echo other >d/o; dfs snapshot create s",
 		"rm t; mv s old d .dfs-trash/t q; mv q/s r; mv q/d/s q/d/g; rm r/s q/d/g q/t q/old",
-		failsWith("dfs purge old --yes", "other-paths")+"dfs purge old --yes --other-paths; for f in r/s q/d/g q/t; do dfs purge $f --yes; done",
+		failsWith("dfs purge old --yes", "other-paths")+"dfs purge old --yes --other-paths; for f in r/s q/d/g q/t; do dfs purge $f --yes --other-paths; done",
 		`sleep 1.1; cat .dfs-snapshots/s/d/o; test -z "$(grep -r secret .dfs-snapshots/s .dfs-trash q/.dfs-trash r/.dfs-trash)"`,
 		// The copy of a folder continues its past, which has files that were not copied.
 		`for d in a b c e; do mkdir -p $d/sub; ln -s f $d/link; echo leak | tee $d/f $d/sub/gone; done; dfs snapshot create first
 		rm [abe]/sub/gone; sed -i s/k/ked/ [abe]/f; dfs snapshot create second`,
-		"mv a q; rm q/a/f q/a/link; dfs purge -r q/a --yes",
-		"mv b q; mv q/b r/new; dfs remove r/new --yes --wait; dfs purge r/new/f --yes; dfs purge r/new/sub/gone --yes",
-		"rm -r c; mv .dfs-trash/c back; mv back/f out; rm out back/sub/gone; dfs purge out --yes; dfs purge back/sub/gone --yes",
+		"mv a q; rm q/a/f q/a/link; dfs purge -r q/a --yes --other-paths",
+		"mv b q; mv q/b r/new; dfs remove r/new --yes --wait; dfs purge r/new/f --yes --other-paths; dfs purge r/new/sub/gone --yes --other-paths",
+		"rm -r c; mv .dfs-trash/c back; mv back/f out; rm out back/sub/gone; dfs purge out --yes --other-paths; dfs purge back/sub/gone --yes --other-paths",
 		"mv e aside; echo work >aside/later; rm -r aside; dfs snapshot restore e --at second --yes; mv e last; dfs purge -r last --yes; cat .dfs-trash/aside/later",
 		"! grep -rs leak .dfs-snapshots/first .dfs-snapshots/second .dfs-trash q/.dfs-trash | grep .")
+}
+
+func TestRefusedRenameClosesOldVersionsButDestroysNone(t *testing.T) {
+	h := newHistory(t)
+	m := h.mount(t)
+	refused := func(from, to string) {
+		if err := unix.Rename(m.dir+"/"+from, m.dir+"/"+to); err != unix.EXDEV {
+			t.Fatal(err)
+		}
+	}
+	h.run(0, "mkdir -m 700 q; mkdir d e; dfs quota set q 1G; echo mine | tee f d/f e/f; dfs snapshot create s")
+	refused("f", "q/f")
+	refused("d", "q/d")
+	refused("e", "q/e")
+	// The copy comes from another session, as after a takeover.
+	h.run(0, "cp -a e q; mkdir q/d; echo other | tee q/f q/d/z; rm -r d e f q/d q/f",
+		failsWith("dfs purge q/f --yes", "other-paths")+failsWith("dfs purge -r q/d --yes", "other-paths")+"cat .dfs-snapshots/s/f .dfs-snapshots/s/d/f")
+	h.run(1001, "cat .dfs-snapshots/s/e/f && exit 1; ls .dfs-snapshots/s")
 }
 
 // A deep tree takes a command for each level, so the job outlasts the next calls.
@@ -212,4 +232,8 @@ func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {
 		"mkdir w; echo 1 | tee w/a w/b w/a-wal w/b-wal; rm w/*-wal; echo 2 | tee w/a-wal w/b-wal; rm w/a w/b-wal; rm -r w; dfs trash restore w; grep 2 w/a-wal; grep 2 w/b-wal",
 		"mkdir x; echo 1 >x/db.wal; rm x/db.wal; echo 2 >x/db.wal; rm -r x; dfs trash restore x || dfs trash restore x/db.wal; grep 2 x/db.wal",
 		"mkdir e; echo 1 | tee e/f e/f.lock; rm e/*; echo 2 | tee e/f e/f.lock; rm -r e; dfs trash restore e; grep 2 e/f")
+}
+
+func TestAttributesOfAFileAreBounded(t *testing.T) {
+	newHistory(t).run(0, `touch x; v=$(printf %060000d 0); for i in $(seq 17) 1; do setfattr -n user.$i -v $v x; done; `+failsWith("setfattr -n user.18 -v $v x", "No space"))
 }

@@ -118,10 +118,11 @@ func TestRestoreAndDiffNameWhatAScheduledSnapshotLacks(t *testing.T) {
 
 func TestPurgeNamesTheVersionsFromBeforeASaveAndARename(t *testing.T) {
 	h := newHistory(t)
-	h.run(0, "mkdir q tree; dfs quota set q 1G; echo secret | tee sed vim far into; echo fine >log; dfs snapshot create s; echo secret | tee young backed stays",
-		"sed -i s/t/ts/ sed far into young; for f in vim backed stays; do mv $f $f~; cp $f~ $f; rm $f~; done",
+	h.run(0, "mkdir q tree; dfs quota set q 1G; echo secret | tee sed vim far into out; echo fine >log; dfs snapshot create s; echo secret | tee young backed stays",
+		"sed -i s/t/ts/ sed far into out young; for f in vim backed stays; do mv $f $f~; cp $f~ $f; rm $f~; done",
 		"for f in sed vim young; do mv $f new$f; rm new$f; "+failsWith("dfs purge new$f --yes", "earlier.*/'$f'")+"dfs purge $f --yes; done",
-		"mv far q/f; rm q/f; "+failsWith("dfs purge q/f --yes", "earlier.*/far")+"dfs purge far --yes; dfs auth log | grep 'purged.*in part'",
+		"mv far q/f; rm q/f; "+failsWith("dfs purge q/f --yes --other-paths", "earlier.*/far")+"dfs purge far --yes; dfs auth log | grep 'purged.*in part'",
+		"rm out; mv .dfs-trash/out back; rm back; "+failsWith("dfs purge back --yes", "earlier.*/out")+"dfs purge out --yes",
 		"mv into tree; "+failsWith("dfs purge -r tree --yes", "earlier.*/into")+"dfs purge into --yes",
 		"mv backed b; rm b stays; "+failsWith("dfs purge b --yes", "/backed~")+failsWith("dfs purge stays --yes", "/stays~")+"dfs purge backed~ --yes; dfs purge stays~ --yes",
 		"mv log log.1; echo secret >log; mv log log.2; rm log.2; dfs purge log.2 --yes; cat .dfs-snapshots/s/log",
