@@ -106,13 +106,16 @@ func (b bundle) addMachine(ctx context.Context) {
 		b.add("machine"+name, text, err)
 	}
 	b.addLog(ctx, "dfs-mount")
-	for _, s := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
+	for _, s := range []machine.Service{machine.Master, machine.Chunk, machine.S3, machine.Mirror} {
 		settings, err := machine.ReadVariables(s.Settings)
 		if len(settings) == 0 && err == nil {
 			continue
 		}
 		b.addJSON(s.Unit+"/settings.json", s.Public(settings), err)
 		b.addLog(ctx, s.Unit)
+		if !s.HasPages() {
+			continue
+		}
 		for name, page := range map[string]string{"metrics": "/metrics", "goroutines": "/debug/pprof/goroutine?debug=1", "heap.pprof": "/debug/pprof/heap"} {
 			text, err := s.Get(ctx, page)
 			b.add(s.Unit+"/"+name, text, err)

@@ -32,7 +32,7 @@ stays down. An upgrade of the package runs this command.`,
 			if err := setup.NeedServices(); err != nil {
 				return err
 			}
-			return g.link().RestartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
+			return g.link().RestartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3, machine.Mirror}, cmd.OutOrStdout(), patience)
 		},
 	}
 	cmd.Flags().DurationVar(&patience, "wait", setup.RestartWait, "how long to wait before each restart, and after it")
@@ -92,7 +92,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		Long: `Writes the settings of this machine to /etc/dfs and /etc/fstab, and starts its services.
 It needs root, systemd and the packages. Run it again to go on after an error, or to add
 a disk or a mount.`,
-	}, found, join, newSetupS3(g), newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
+	}, found, join, newSetupS3(g), newSetupMirror(g), newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
 }
 
 // link returns the way to the cluster for a step of the setup. Masters among the arguments replace those of the flag.
@@ -144,7 +144,7 @@ func newSetupLeave(g *global) *cobra.Command {
 		Short: "Take this machine out of its cluster",
 		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
 It refuses while the cluster uses a daemon, and names the command that removes that one.
-Without --master, --chunk, --s3 or --mounts it takes all.`,
+Without --master, --chunk, --s3, --mirror or --mounts it takes all.`,
 		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -158,6 +158,7 @@ Without --master, --chunk, --s3 or --mounts it takes all.`,
 	f.BoolVar(&l.Master, "master", false, "take the master")
 	f.BoolVar(&l.Chunk, "chunk", false, "take the chunk server")
 	f.BoolVar(&l.S3, "s3", false, "take the S3 gateway")
+	f.BoolVar(&l.Mirror, "mirror", false, "take dfs-mirror")
 	f.BoolVar(&l.Mounts, "mounts", false, "take the mounts")
 	f.BoolVar(&l.Force, "force", false, "do not ask the cluster whether it uses the daemons")
 	f.BoolVar(&yes, "yes", false, "do not ask")
@@ -213,6 +214,20 @@ A machine without a master needs a token of 'dfs auth token --role s3'.`,
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return (&setup.Plan{Link: g.link(args...), Out: cmd.OutOrStdout()}).StartGateway(cmd.Context())
+		},
+	}
+}
+
+func newSetupMirror(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "mirror [TOKEN@MASTERS]",
+		Short: "Run the daemon for backups and mirrors on this machine",
+		Long: `It runs as the user dfs-mirror, who must own each local folder that gets backups.
+A machine without a master needs a token of 'dfs auth token --role admin'.`,
+		Example: "  dfs setup mirror\n  dfs setup mirror dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return (&setup.Plan{Link: g.link(args...), Out: cmd.OutOrStdout()}).StartMirror(cmd.Context())
 		},
 	}
 }

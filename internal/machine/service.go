@@ -33,7 +33,14 @@ var (
 	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480", "", masterFlags}
 	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580", "/etc/systemd/system/dfs-chunk.service.d/disks.conf", chunkFlags}
 	S3     = Service{"dfs-s3", "/etc/dfs/s3.env", "/run/dfs-s3.first", ":7680", "", s3Flags}
+	Mirror = Service{"dfs-mirror", "/etc/dfs/mirror.env", "/run/dfs-mirror.first", "", "", mirrorFlags}
 )
+
+// IsClient reports whether the cluster works without the daemon.
+func (s Service) IsClient() bool { return s.Unit == S3.Unit || s.Unit == Mirror.Unit }
+
+// HasPages reports whether the daemon has an admin address. One without tells systemd that it is ready only when it has joined.
+func (s Service) HasPages() bool { return s.admin != "" }
 
 // Below returns the service with its files below another root.
 func (s Service) Below(root string) Service {
@@ -109,7 +116,9 @@ func (s Service) Configure(set, defaults Variables) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defaults["DFS_ADMIN_LISTEN"] = s.admin
+	if s.HasPages() {
+		defaults["DFS_ADMIN_LISTEN"] = s.admin
+	}
 	for name, value := range defaults {
 		if _, has := had[name]; !has && set[name] == "" {
 			set[name] = value
@@ -125,7 +134,7 @@ func (s Service) Start(ctx context.Context, first Variables) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.Remove(s.first)) }()
 	since := time.Now()
-	if _, err = Systemctl(ctx, "restart", s.Unit); err == nil {
+	if _, err = Systemctl(ctx, "restart", s.Unit); err == nil && s.HasPages() {
 		err = s.awaitJoin(ctx)
 	}
 	// After Ctrl-C too, a daemon must not go on with a token that its next start lacks.

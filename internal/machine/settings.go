@@ -24,6 +24,7 @@ const (
 	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "key-dir masters on-system-disk repair-rate scrub-every scrub-rate unmounted weight"
 	s3Flags     = "admin-listen admin-open advertise dir domain host listen log-level masters op-timeout plain-http region tls-certificate trusted-proxies uploads-idle"
+	mirrorFlags = "dir host log-level masters"
 )
 
 // Names returns the variables that the daemon of the service reads.

@@ -19,19 +19,19 @@ import (
 )
 
 // Leaving is what 'dfs setup leave' takes from a machine.
-type Leaving struct{ Master, Chunk, S3, Mounts, Force bool }
+type Leaving struct{ Master, Chunk, S3, Mirror, Mounts, Force bool }
 
 // Run takes the parts away, once the admin has confirmed the plan.
 func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(plan []string) error) error {
-	if !l.Master && !l.Chunk && !l.S3 && !l.Mounts {
-		l.Master, l.Chunk, l.S3, l.Mounts = true, true, true, true
+	if !l.Master && !l.Chunk && !l.S3 && !l.Mirror && !l.Mounts {
+		l.Master, l.Chunk, l.S3, l.Mirror, l.Mounts = true, true, true, true, true
 	}
 	if err := NeedServices(); err != nil {
 		return err
 	}
 	var services []machine.Service
 	var plan, points []string
-	for service, goes := range map[machine.Service]bool{machine.Master: l.Master, machine.Chunk: l.Chunk, machine.S3: l.S3} {
+	for service, goes := range map[machine.Service]bool{machine.Master: l.Master, machine.Chunk: l.Chunk, machine.S3: l.S3, machine.Mirror: l.Mirror} {
 		if goes && machine.Exists(service.Settings) {
 			services, plan = append(services, service), append(plan, "stop "+service.Unit)
 		}
@@ -49,7 +49,7 @@ func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(p
 		fmt.Fprintln(out, "nothing of that is set up on this machine")
 		return nil
 	}
-	if slices.ContainsFunc(services, func(s machine.Service) bool { return s != machine.S3 }) && !l.Force {
+	if slices.ContainsFunc(services, func(s machine.Service) bool { return !s.IsClient() }) && !l.Force {
 		if err := g.needUnused(ctx, services); err != nil {
 			return err
 		}

@@ -136,7 +136,7 @@ func isNoted(masters []string) bool {
 // from the cluster, so nothing restarts. Unless they are of the same cluster as before, only the dfs command gets them.
 func noteMasters(ctx context.Context, masters []string, same bool) error {
 	list := mastersText(nil, masters)
-	for _, service := range []machine.Service{machine.Chunk, machine.S3} {
+	for _, service := range []machine.Service{machine.Chunk, machine.S3, machine.Mirror} {
 		if !same || !machine.Exists(service.Settings) {
 			continue
 		}

@@ -51,7 +51,7 @@ func (g *Link) RestartAll(ctx context.Context, services []machine.Service, out i
 // CheckAll names the mistakes in the settings of this machine.
 func CheckAll(ctx context.Context, out io.Writer) error {
 	var errs []error
-	for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
+	for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3, machine.Mirror} {
 		if !machine.Exists(service.Settings) {
 			continue
 		}
@@ -84,7 +84,7 @@ func (g *Link) restart(ctx context.Context, service machine.Service, out io.Writ
 	if err := checkSettings(ctx, service); err != nil {
 		return err
 	}
-	if service.Unit == machine.S3.Unit { // the cluster does not depend on it
+	if service.IsClient() {
 		if err = service.Revive(ctx); err == nil {
 			fmt.Fprintf(out, "%s has restarted\n", service.Unit)
 		}

@@ -54,7 +54,7 @@ get_tools() {
 build_image() {
   local module
   mkdir -p "$work/root/tmp" && chmod 1777 "$work/root/tmp"
-  for module in . s3 csi; do CGO_ENABLED=0 go build -C "$repository/$module" -ldflags '-s -w' -o "$work/root/bin/" ./cmd/...; done
+  for module in . s3 mirror csi; do CGO_ENABLED=0 go build -C "$repository/$module" -ldflags '-s -w' -o "$work/root/bin/" ./cmd/...; done
   if [[ -n ${DFS_KUBERNETES_IMAGE:-} ]]; then cp "$DFS_KUBERNETES_IMAGE" "$work/dfs.tar"; else image "$work/dfs.tar" "$work/root"; fi
 }
 
