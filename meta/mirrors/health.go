@@ -21,6 +21,9 @@ func lateAfter(c *mirrorpb.Copy) time.Duration {
 	return max(3*time.Duration(c.Plan.EveryNanos), lateMin)
 }
 
+// age includes the time for which the cluster was off, unlike the ages that decide about deletions.
+func (l *Leader) age(nanos int64) time.Duration { return time.Duration(l.now() - nanos) }
+
 // isLate reports whether an admin should look at a copy. The first round may take any time, as long as it goes on.
 func (l *Leader) isLate(c *mirrorpb.Copy) bool {
 	switch s := c.State; {
@@ -39,7 +42,7 @@ func describe(c *mirrorpb.Copy) string {
 	return fmt.Sprintf(cmp.Or(format, "the mirror %q of %q"), c.Path, c.Plan.Place)
 }
 
-// Reasons says what is wrong with copies, without severities.
+// Reasons says what is wrong with copies, without severities. It leaves errors out, since only an admin may see the names of files.
 func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 	for _, c := range l.all().sorted() {
 		say := func(code, message, next string) {
@@ -51,7 +54,7 @@ func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 		} else if l.isLate(c) {
 			say("MIRROR_LATE", message, next)
 		}
-		if message := " has failed a verification: " + c.State.Differs; backup && c.State.Differs != "" {
+		if message := fmt.Sprintf(" has failed a verification, as 'dfs %s list' shows", c.Noun()); backup && c.State.Differs != "" {
 			say("BACKUP_DIFFERS", message, "run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'")
 		} else if c.NeedsWorker() && c.State.Differs != "" {
 			say("MIRROR_DIFFERS", message, "a round repairs it; afterwards run 'dfs mirror verify'")
@@ -75,7 +78,7 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 	case l.unattended():
 		return message + ": no dfs-mirror runs", "start it, or run 'dfs setup mirror'"
 	case c.State.Error != "":
-		return message + ": " + c.State.Error, fmt.Sprintf("mend that, and run 'dfs %s now'", c.Noun())
+		return message + ", and its last round has failed", fmt.Sprintf("'dfs %s list' says why", c.Noun())
 	}
 	return message, fmt.Sprintf("'dfs %s list' shows how far its round is", c.Noun())
 }

@@ -171,8 +171,9 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 			out.Settings, err = settingsOf(v, f.Ino, f.path, ctx.Err)
 		}
 		for _, number := range req.Keep {
-			_, missing := v.Snapshot(number)
-			if err = cmp.Or(err, meta.FailureOf(missing)); missing == nil {
+			s, missing := v.Snapshot(number)
+			own := s.By == author(c) || c.Kind == mirrorpb.Copy_MIRROR || number == out.Promoted.GetState().GetSnapshot()
+			if err = cmp.Or(err, meta.FailureOf(missing)); missing == nil && own {
 				out.Kept = append(out.Kept, number)
 			}
 		}

@@ -31,17 +31,13 @@ func (l *Leader) upkeep() {
 	}
 }
 
-func (l *Leader) age(nanos int64) time.Duration {
-	return l.group.Guard().Calendar().Age(time.Unix(0, nanos))
-}
-
 // expire takes its snapshots from a copy that is late, if space is short or a week has passed. Its next round reads everything.
 func (l *Leader) expire(ctx context.Context, c *mirrorpb.Copy) error {
 	patience := holdFor + time.Duration(c.Plan.EveryNanos)
 	if l.cfg.History.SpaceIsShort() {
 		patience = min(patience, lateAfter(c))
 	}
-	if len(c.Areas) == 0 || l.age(c.HeldNanos) < patience || !l.group.Guard().Allows() {
+	if g := l.group.Guard(); len(c.Areas) == 0 || g.Calendar().Age(time.Unix(0, c.HeldNanos)) < patience || !g.Allows() {
 		return nil
 	}
 	defer l.lockHolds(c.Id)()

@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/proto/mirrorpb"
+	"dfs/rpc"
 )
 
 // This file has the calls of the cluster's own dfs-mirror.
@@ -31,10 +32,20 @@ func (l *Leader) list(ctx context.Context, req *mirrorpb.ListRequest) (*mirrorpb
 	out := &mirrorpb.ListReply{Version: l.version, NowNanos: l.now()}
 	l.mu.Unlock()
 	for _, c := range l.all().sorted() {
-		out.Copies = append(out.Copies, l.shown(c))
+		c = l.shown(c)
+		for _, text := range textsOf(c.State) {
+			if *text != "" && rpc.Identity(ctx).Role == auth.Viewer {
+				*text = "only an admin sees this message, which may name a file"
+			}
+		}
+		out.Copies = append(out.Copies, c)
 	}
 	out.Unattended = l.unattended()
 	return out, l.group.Read(ctx, func(meta.View) error { return nil }) // another master may lead by now
+}
+
+func textsOf(s *mirrorpb.State) []*string {
+	return []*string{&s.Error, &s.VerifyError, &s.Differs, &s.Note}
 }
 
 func (l *Leader) unattended() bool {
@@ -116,7 +127,7 @@ func (l *Leader) report(ctx context.Context, req *mirrorpb.ReportRequest) (*mirr
 	if s.Tried == nil || s.Done == nil || len(req.Settings) > settingsMax {
 		return nil, dfs.EINVAL
 	}
-	for _, text := range []*string{&s.Error, &s.VerifyError, &s.Differs, &s.Note} {
+	for _, text := range textsOf(s) {
 		*text = duty.CutText(*text)
 	}
 	if req.Commit != 0 {

@@ -259,3 +259,60 @@ func TestBackupNamesItsFaultsAndKeepsTheLastCopy(t *testing.T) {
 		}
 	})
 }
+
+// The target has no borders where the source has got them, and a tree job changes no inode of what it removes.
+func TestMirrorFollowsBordersClonesAndRemovals(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		inner := must(source.fs.MkdirAll(ctx, root, "/top/inner", 0o755))
+		source.write("inner/f", 100)
+		before := target.now(id)
+		must(callAdmin(ctx, source.site, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: uint64(inner.Ino), Set: &adminpb.Schedule{}}))
+		if s := target.now(id); s.Snapshot != before.Snapshot {
+			t.Errorf("a new border has changed the mirror: %v", s)
+		}
+		unnamed, _, err := source.fs.Tmpfile(ctx, root, inner.Ino, 0o600, uint32(os.O_RDWR))
+		check(err)
+		defer unnamed.Release()
+		must(unnamed.Write(ctx, []byte("older than the base"), 0))
+		job := func(req *adminpb.TreeJobRequest) func() {
+			return func() {
+				if reply := must(callAdmin(ctx, source.site, adminpb.AdminClient.StartTreeJob, req)); reply.Job == nil {
+					t.Fatal(reply)
+				}
+				time.Sleep(5 * time.Second)
+			}
+		}
+		for _, change := range []func(){
+			func() { check(source.edit("inner/f", 0, "edited")) },
+			func() { must(source.fs.Link(ctx, root, unnamed.Ino(), inner.Ino, "named")) },
+			job(&adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: 1, Source: []byte("/top/inner"), Folder: []byte("/top"), Name: []byte("clone")}),
+			job(&adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_REMOVE, Nonce: 2, Folder: []byte("/top"), Name: []byte("inner")}),
+		} {
+			was := source.tree(0)
+			if change(); source.tree(0) == was {
+				t.Fatal("nothing has changed")
+			}
+			target.has(target.now(id).Snapshot, source.tree(0))
+		}
+	})
+}
+
+func TestDeadTargetLosesItsBaseAfterAWeekButNotByAJumpOfTheClock(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newSite(t, 0)
+		must(call(t.Context(), s.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Copy: 7, Follows: true, Path: []byte("top"), Create: 1}))
+		const week = 7*24*time.Hour + time.Hour
+		s.c.SetClocks(week, "master-1", "chunk-1", "client")
+		if time.Sleep(time.Minute); len(s.snapshots("mirror ")) == 0 || !s.warns("MIRROR_LATE") {
+			t.Fatal("after a jump, want the base and a warning")
+		}
+		for ahead := week; ahead < 2*week; ahead += 14 * time.Minute { // too little for a jump
+			s.c.SetClocks(ahead, "master-1", "chunk-1", "client")
+			time.Sleep(time.Second)
+		}
+		if time.Sleep(time.Minute); len(s.snapshots("mirror ")) > 0 {
+			t.Error("the base is still there")
+		}
+	})
+}

@@ -30,6 +30,11 @@ func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) 
 
 func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	s := w.state
+	if s.Snapshot == 0 && !s.Torn { // a mount may have written back after the leader found the folder empty
+		if top, err := w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder)); err != nil || top.Size > 0 {
+			return cmp.Or(err, errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one"))
+		}
+	}
 	if exists, err := w.existsAtHome(ctx, s.Snapshot); err != nil {
 		return err
 	} else if !exists {

@@ -133,7 +133,10 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	if r.accepted {
 		s.Tried.Accepts, s.Spared, s.Note = r.orders.Accepts, 0, ""
 	}
-	if slices.Contains(r.Kept, s.Base.GetNumber()) && !s.Doubted && bytes.Equal(s.Excluded, w.excluded()) {
+	if !slices.Contains(r.Kept, s.Base.GetNumber()) { // a source that was rolled back may use the number again
+		s.Base = nil
+	}
+	if !s.Doubted && bytes.Equal(s.Excluded, w.excluded()) {
 		r.from = s.Base.GetNumber()
 	}
 	if half := s.Round; half != nil && half.Tries < triesMax && slices.Contains(r.Kept, half.To.Number) {
