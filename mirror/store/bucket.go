@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -23,6 +24,9 @@ func openBucket(l Location) (Store, error) {
 	name, prefix, err := l.Bucket()
 	if err != nil {
 		return nil, err
+	}
+	if prefix != "" && path.Clean("/"+prefix)+"/" != "/"+prefix || prefix == "/" {
+		return nil, errors.New("the prefix has '//', '.' or '..', so restic would look for the backups in another place")
 	}
 	client, err := NewClient(l)
 	if err != nil {

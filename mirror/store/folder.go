@@ -61,7 +61,9 @@ func (f *folder) call(ctx context.Context, fn func() error) error {
 		switch {
 		case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 			return fmt.Errorf("%w: %w", ErrFull, err)
-		case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		case errors.Is(err, fs.ErrPermission):
+			return fmt.Errorf("%w: %w; %s and all in it must belong to the user %s", ErrDenied, err, f, ownUser())
+		case errors.Is(err, syscall.EROFS):
 			return fmt.Errorf("%w: %w", ErrDenied, err)
 		}
 		return err
@@ -164,8 +166,15 @@ func (f *folder) List(ctx context.Context, dir string) ([]string, error) {
 	return names, nil
 }
 
+// Remove syncs, since a lock that comes back after a loss of power would stop `restic prune`.
 func (f *folder) Remove(ctx context.Context, name string) error {
-	return f.call(ctx, func() error { return unlessMissing(f.fs.Remove(path.Join(f.root, name))) })
+	return f.call(ctx, func() error {
+		target := path.Join(f.root, name)
+		if err := f.fs.Remove(target); err != nil {
+			return unlessMissing(err)
+		}
+		return f.fs.SyncDir(path.Dir(target))
+	})
 }
 
 func unlessMissing(err error) error {

@@ -54,7 +54,7 @@ func Open(l Location) (Store, error) {
 	case strings.HasPrefix(l.URL, "s3://"):
 		return openBucket(l)
 	case filepath.IsAbs(l.URL):
-		return NewFolder(disk.OS(), l.URL), nil
+		return NewFolder(ownersDisk{disk.OS(), filepath.Clean(l.URL)}, l.URL), nil
 	}
 	return nil, errors.New("the place must be an absolute path, or s3://BUCKET/PREFIX")
 }

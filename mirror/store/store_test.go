@@ -10,9 +10,12 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -153,4 +156,31 @@ func TestErrorsOfABucketSayWhatIsWrong(t *testing.T) {
 	l.Endpoint = strings.Replace(l.Endpoint, "//", "//key:"+secret+"@", 1)
 	check(l, stallTimeout, "needs an endpoint")
 	check(Location{URL: "vault"}, stallTimeout, "absolute path")
+}
+
+func TestRootLeavesAFolderToItsOwner(t *testing.T) {
+	const owner = 64242
+	dir := t.TempDir()
+	if os.Chown(dir, owner, owner) != nil {
+		t.Skip("needs root")
+	}
+	s, err := Open(Location{URL: dir})
+	must(t, err)
+	must(t, s.Put(t.Context(), "a/b/c", nil))
+	must(t, filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
+		if err == nil && info.Sys().(*syscall.Stat_t).Uid != owner {
+			t.Errorf("%s belongs to root", name)
+		}
+		return err
+	}))
+}
+
+func TestAPrefixThatResticCannotNameIsRefused(t *testing.T) {
+	_, l := serve(t, fakeBucket())
+	for prefix, good := range map[string]bool{"": true, "/": true, "/a/b/": true, "//": false, "//a": false, "/a//b": false, "/.": false, "/a/../b": false} {
+		l.URL = "s3://vault" + prefix
+		if _, err := Open(l); (err == nil) != good {
+			t.Errorf("Open(%s) = %v", l, err)
+		}
+	}
 }
