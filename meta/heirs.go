@@ -55,6 +55,9 @@ func (v View) HeirsOf(folder *row.Inode) (heirs []Version, err error) {
 func (g *gates) addHeirs(today View, top dfs.Ino, above []Version) error {
 	heirs, err := today.HeirsOf(g.then.Inode)
 	for _, heir := range heirs {
+		if last := g.later[0]; heir.Nlink == 0 && last.Nlink == 0 && heir.Ctime.Compare(last.Ctime) < 0 {
+			continue // it was gone first, as the copy of an mv that has failed
+		}
 		place, placeErr := heir.Ancestors(top, today.Latest)
 		g.aside = append(g.aside, slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(above) })...)
 		g.later, err = append(g.later, heir), cmp.Or(err, placeErr)

@@ -184,9 +184,9 @@ func TestRefusedRenameClosesOldVersionsButDestroysNone(t *testing.T) {
 	refused("d", "q/d")
 	refused("e", "q/e")
 	// The copy comes from another session, as after a takeover.
-	h.run(0, "cp -a e q; mkdir q/d; echo other | tee q/f q/d/z; rm -r d e f q/d q/f",
+	h.run(0, "cp -a e q; mkdir q/d; echo other | tee q/f q/d/z; rm -r q/d q/f d e f",
 		failsWith("dfs purge q/f --yes", "other-paths")+failsWith("dfs purge -r q/d --yes", "other-paths")+"cat .dfs-snapshots/s/f .dfs-snapshots/s/d/f")
-	h.run(1001, "cat .dfs-snapshots/s/e/f && exit 1; ls .dfs-snapshots/s")
+	h.run(1001, "cat .dfs-snapshots/s/e/f && exit 1; cat .dfs-snapshots/s/d/f")
 }
 
 // A deep tree takes a command for each level, so the job outlasts the next calls.
