@@ -41,19 +41,8 @@ func (w *writer) finish(ctx context.Context, at place, ino dfs.Ino, want *tree.I
 			return err
 		}
 	}
-	isACL := func(name string) bool { return name == dfs.XattrAccessACL }
-	if a.Flags&dfs.FlagAccessACL != 0 || hasXattr(want.Xattrs, dfs.XattrAccessACL) {
-		if err := w.setXattrs(ctx, at, ino, want.Xattrs, isACL); err != nil {
-			return err
-		}
-		if a, err = w.fs.GetAttr(ctx, ino); err != nil {
-			return err
-		}
-	}
-	if set := difference(&a, want, written); set != (client.SetAttr{}) {
-		if _, err := w.fs.SetAttr(ctx, root, ino, set); err != nil {
-			return err
-		}
+	if err := w.setRights(ctx, at, &a, want, written); err != nil {
+		return err
 	}
 	if len(want.Xattrs) > 0 || hasXattrs(&a) {
 		if err := w.setXattrs(ctx, at, ino, want.Xattrs, func(name string) bool { return !isACL(name) }); err != nil {
@@ -61,6 +50,26 @@ func (w *writer) finish(ctx context.Context, at place, ino dfs.Ino, want *tree.I
 		}
 	}
 	return w.protect(ctx, at, ino, want.Protections)
+}
+
+func isACL(name string) bool { return name == dfs.XattrAccessACL }
+
+// setRights sets the ACL, owner, mode and mtime.
+func (w *writer) setRights(ctx context.Context, at place, a *dfs.Attr, want *tree.Inode, written bool) (err error) {
+	if a.Flags&dfs.FlagAccessACL != 0 || hasXattr(want.Xattrs, dfs.XattrAccessACL) {
+		if err := w.setXattrs(ctx, at, a.Ino, want.Xattrs, isACL); err != nil {
+			return err
+		}
+		if *a, err = w.fs.GetAttr(ctx, a.Ino); err != nil {
+			return err
+		}
+	}
+	if set := difference(a, want, written); set != (client.SetAttr{}) {
+		if _, err := w.fs.SetAttr(ctx, root, a.Ino, set); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func difference(a *dfs.Attr, want *tree.Inode, written bool) (set client.SetAttr) {
@@ -125,9 +134,19 @@ func (w *writer) setXattrs(ctx context.Context, at place, ino dfs.Ino, want []tr
 		default:
 			err = w.fs.SetXattr(ctx, root, ino, x.Name, x.Value, 0)
 		}
+		if errors.Is(err, dfs.ENOSPC) && bytesOf(want) > dfs.XattrMax { // the inode is full, and not the cluster
+			err = dfs.E2BIG
+		}
 		err = w.orRefused(at, fmt.Sprintf("set the attribute %.300q", x.Name), err)
 	}
 	return err
+}
+
+func bytesOf(list []tree.Xattr) (n int) {
+	for _, x := range list {
+		n += len(x.Name) + 1 + len(x.Value)
+	}
+	return n
 }
 
 // editedXattr voids the digest of an object. While it names the file's size and mtime, the masters refuse to remove it, because

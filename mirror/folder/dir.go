@@ -33,8 +33,19 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	if err := w.open(ctx, d); err != nil {
 		return err
 	}
+	if w.Staging != nil && !Unfinished(&d.attr) { // its old rights could show the new files to the wrong users
+		if err := w.setRights(ctx, at, &d.attr, &r.Inode, false); err != nil {
+			return err
+		}
+	}
 	return w.setPolicy(ctx, d)
 }
+
+// unfinishedMode closes a new folder until the records leave it. The sticky bit only tells it from one that root has closed.
+const unfinishedMode = 0o1700
+
+// Unfinished reports whether Write has created a folder, and has not given it its attributes yet.
+func Unfinished(a *dfs.Attr) bool { return a.UID == 0 && a.Mode&^setID == dfs.TypeDir|unfinishedMode }
 
 func (w *writer) findTop(ctx context.Context, d *dir) (err error) {
 	switch d.attr, err = w.fs.GetAttr(ctx, w.top); {
@@ -75,7 +86,7 @@ func (w *writer) placeDir(ctx context.Context, d *dir) (err error) {
 	if err := w.free(ctx, d.place, &d.attr); err != nil {
 		return err
 	}
-	d.attr, err = w.fs.Mkdir(ctx, root, d.in.attr.Ino, d.name, 0o700)
+	d.attr, err = w.fs.Mkdir(ctx, root, d.in.attr.Ino, d.name, unfinishedMode)
 	if err == nil && d.attr.Flags&dfs.FlagDefaultACL != 0 { // with it, each new file would cost calls to the leader
 		err = w.fs.RemoveXattr(ctx, root, d.attr.Ino, dfs.XattrDefaultACL)
 	}

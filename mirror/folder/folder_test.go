@@ -272,10 +272,13 @@ func TestWhatCannotBeKeptIsReported(t *testing.T) {
 		n := folderOf(1, map[string]*node{"a": folderOf(2, map[string]*node{"a": fileOf(3)}), "b": folderOf(4, map[string]*node{"a": fileOf(5)})})
 		n.Policy, n.names["b"].Policy = must(dfs.EC(8, 3)), must(dfs.Copies(2))
 		n.names["b"].Xattrs = []tree.Xattr{{Name: "system.nfs4_acl"}}
+		for i := range 17 {
+			n.Xattrs = append(n.Xattrs, tree.Xattr{Name: fmt.Sprint("user.", 10+i), Value: make([]byte, dfs.XattrMax)})
+		}
 		list, lost := n.records(nil), ""
 		list[1].Name = dfs.SnapshotsLongName
 		must(x.write(Options{Policies: true, Lost: func(at string, _ error) error { lost += at + " "; return nil }}, list...))
-		if lost != ". .dfs-snapshots b " || x.stat("/top").Size != 1 || x.stat("/top/b/a").Layout != n.names["b"].Policy {
+		if lost != ". .dfs-snapshots b . " && lost != ". .dfs-snapshots . b " || x.stat("/top").Size != 1 || x.stat("/top/b/a").Layout != n.names["b"].Policy {
 			x.Errorf("lost %q of\n%s", lost, x.text("/top"))
 		}
 	})

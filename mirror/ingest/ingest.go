@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -57,7 +58,8 @@ type job struct {
 	buffers  buffers
 
 	skipped map[string]bool
-	unsure  bool // the source may have names that the job does not know
+	going   []string // the last name that was counted as removed, and such folders above it
+	unsure  bool     // the source may have names that the job does not know
 
 	mu       sync.Mutex
 	listener func(transfer.Event)
@@ -194,9 +196,13 @@ func (j *job) excludes(path string) bool {
 
 // keeps decides about a name that only the target has.
 func (j *job) keeps(at string) bool {
+	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
 	if !j.Delete || j.unsure || j.skipped[at] || j.excludes(at) || path.Base(at) == object.UploadsName {
+		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
+		j.going = nil
 		return true
 	}
+	j.going = append(j.going, at)
 	j.advance(func(p *transfer.Progress) { p.Removed++ })
 	return false
 }

@@ -43,7 +43,7 @@ func TestJobs(t *testing.T) {
 	for name, test := range map[string]func(*rig){
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
-		"namesObjects": namesObjects, "survivesABadServer": survivesABadServer,
+		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -181,6 +181,7 @@ func deletesWithCare(r *rig) {
 	r.is(r.names(""), "[a b c d e n]")
 	r.is(r.tryWith(fails(tree.Put)), nil)
 	r.is([][]string{r.lost, r.names(""), r.names("d")}, "[[b] [b c d e n] [y.tmp]]")
+	r.is(r.Removed, 3)
 	r.sh("rm b c e n")
 	r.is(cli.Code(r.try()), cli.ExitRefused)
 	r.sh("touch other")
@@ -203,14 +204,26 @@ func leavesAChangingFileOut(r *rig) {
 }
 
 func goesOnWithinAFile(r *rig) {
-	s := r.serve(map[string]string{"f": random(5 << 20)})
+	s := r.serve(map[string]string{"d/f": random(5 << 20)})
 	s.cuts.Store(bodyTries)
 	r.is(errors.Is(r.try(), store.ErrUnreachable), true)
-	part := r.stat(r.names("")[0])
-	r.is([]any{folder.IsStaged(r.names("")[0]), part.Size}, []any{true, 4 << 20})
+	part := r.stat("d/" + r.names("d")[0])
+	r.is([]any{folder.IsStaged(r.names("d")[0]), part.Size}, []any{true, 4 << 20})
 	s.cuts.Store(bodyTries - 1)
 	r.run()
-	r.is([]any{r.names(""), r.stat("f").Ino == part.Ino, r.read("f") == s.objects["f"]}, "[[f] true true]")
+	r.is([]any{r.names("d"), r.stat("d/f").Ino == part.Ino, r.read("d/f") == s.objects["d/f"]}, "[[f] true true]")
+	r.is([]uint32{r.stat("d").Mode & 0o7777, r.stat("d/f").Mode & 0o7777}, []int{0o755, 0o644})
+}
+
+func hidesAPrivateFolder(r *rig) {
+	r.sh("chmod 700 .; touch f")
+	var mode uint32
+	r.is(r.tryWith(func(e *entry) {
+		if e.Kind == tree.Leave {
+			mode = r.stat("").Mode
+		}
+	}), nil)
+	r.is(mode&0o777, 0o700)
 }
 
 func namesNoWrongCopy(r *rig) {

@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"dfs"
+	"dfs/mirror/folder"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
 	"dfs/object"
@@ -80,7 +81,7 @@ func (f *remoteFile) chooseRights(ctx context.Context) error {
 	if e.Kind == tree.Enter {
 		kind, bits = dfs.TypeDir, 0o2775
 	}
-	if old := &e.old; old.Type() == kind {
+	if old := &e.old; old.Type() == kind && (e.in == nil || !folder.Unfinished(old)) {
 		e.Inode = tree.Inode{Mode: old.Mode, UID: old.UID, GID: old.GID, Mtime: old.Mtime, Protections: old.Flags & (dfs.FlagImmutable | dfs.FlagAppendOnly)}
 		if kind == dfs.TypeFile {
 			e.Mode &^= 0o6000 // other bytes must not inherit privileges

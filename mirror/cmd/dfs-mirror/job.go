@@ -15,10 +15,12 @@ import (
 
 	"dfs/auth"
 	"dfs/client"
+	"dfs/internal/adminclient"
 	"dfs/internal/cli"
 	"dfs/internal/garbage"
 	"dfs/internal/transfer"
 	"dfs/mirror/ingest"
+	"dfs/mirror/settings"
 )
 
 // endWithin bounds the end of an interrupted job. A read from a dead NFS server never returns.
@@ -69,10 +71,27 @@ func serve(verb string) error {
 	if verb == transfer.Import {
 		err = ingest.Import(ctx, fs, job, tell)
 	} else {
-		_, err = ingest.Restore(ctx, fs, job, tell)
+		err = restore(ctx, fs, job, tell)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted: the same command goes on from here")
 	}
 	return cmp.Or(err, fs.Close())
+}
+
+func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
+	done, err := ingest.Restore(ctx, fs, job, tell)
+	if err != nil || len(done.Settings) == 0 {
+		return err
+	}
+	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
+	defer admin.Close()
+	refused, err := settings.Apply(ctx, admin, fs, done.Top, done.Settings)
+	for _, why := range refused {
+		tell(transfer.Event{Lost: &transfer.Item{Text: why.Error()}})
+	}
+	if err != nil {
+		return fmt.Errorf("the files are restored, but not all quotas, schedules and buckets: run this again, as an admin: %w", err)
+	}
+	return nil
 }
