@@ -4,9 +4,7 @@ package inbound
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -69,7 +67,7 @@ with 1.
 					return cli.Usagef("--at=%s: %w", at, err)
 				}
 			}
-			if o.job.Password, err = readPassword(cmp.Or(passwordFile, os.Getenv("RESTIC_PASSWORD_FILE"))); err != nil {
+			if o.job.Password, err = command.ReadPassword(passwordFile); err != nil {
 				return err
 			}
 			return o.run(cmd, args)
@@ -84,33 +82,15 @@ with 1.
 	return cmd
 }
 
-const passwordBytesMax = 64 << 10
-
-// readPassword reads the file as restic does.
-func readPassword(name string) ([]byte, error) {
-	if name == "" {
-		return nil, cli.Usagef("name a file with the password of the repository: --password-file FILE")
-	}
-	var saved []byte
-	f, err := os.Open(name)
-	if err == nil {
-		defer f.Close()
-		saved, err = io.ReadAll(io.LimitReader(f, passwordBytesMax))
-	}
-	if err != nil { // without the name, which may be the password itself
-		return nil, fmt.Errorf("--password-file: %w", errors.Unwrap(err))
-	}
-	return []byte(strings.TrimSpace(input.Text(string(saved)))), nil
-}
-
 type options struct {
 	*command.Env
 	verb, schema string
 	job          transfer.Job
 
-	fromRoot, yes          bool
-	rate, caFile, manifest string
-	exclude                []string
+	fromRoot, yes  bool
+	rate, manifest string
+	bucket         command.Bucket
+	exclude        []string
 }
 
 func (o *options) register(cmd *cobra.Command) *cobra.Command {
@@ -124,9 +104,7 @@ func (o *options) register(cmd *cobra.Command) *cobra.Command {
 	f.StringVar(&o.rate, "rate", "none", "read at most so many bytes a second, such as 50MiB")
 	f.StringArrayVar(&o.exclude, "exclude", nil, "leave out names such as '*.tmp', or a path from the top such as /cache; may be repeated")
 	f.StringVar(&o.manifest, "manifest", "", "a local folder that notes which files are copied (default ~/.cache/dfs/manifest)")
-	f.StringVar(&o.job.Access.Endpoint, "endpoint", "", "URL of the bucket's server (AWS_ENDPOINT_URL)")
-	f.StringVar(&o.job.Access.Region, "region", "", "region of the bucket, if the server does not tell it (AWS_REGION)")
-	f.StringVar(&o.caFile, "ca-file", "", "a file with the CA certificate of the bucket's server (AWS_CA_BUNDLE)")
+	o.bucket.Register(f)
 	return cmd
 }
 
@@ -148,28 +126,12 @@ func (o *options) read(source, target string) error {
 	}
 	switch {
 	case strings.HasPrefix(source, "s3://"):
-		err = o.readAccess()
+		o.job.Access, err = o.bucket.Access()
 	case strings.Contains(source, "://") || strings.HasPrefix(source, "s3:"):
 		err = cli.Usagef("want a folder of this machine, or s3://BUCKET/PREFIX with --endpoint")
 	default:
 		source, err = filepath.Abs(source)
 	}
 	o.job.Source, o.job.Rate, o.job.Manifest, o.job.Timeout = []byte(source), *rate, []byte(o.manifest), o.Timeout
-	return err
-}
-
-func (o *options) readAccess() (err error) {
-	a := &o.job.Access
-	a.AccessKey, a.SecretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	a.Region = cmp.Or(a.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	if a.Endpoint = cmp.Or(a.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")); a.Endpoint == "" {
-		return cli.Usagef("name the bucket's server, such as --endpoint https://s3.amazonaws.com")
-	}
-	if os.Getenv("AWS_SESSION_TOKEN") != "" {
-		return cli.Usagef("AWS_SESSION_TOKEN is set, but temporary keys do not work: unset it, and use a permanent key")
-	}
-	if file := cmp.Or(o.caFile, os.Getenv("AWS_CA_BUNDLE")); file != "" {
-		a.CACert, err = os.ReadFile(file)
-	}
 	return err
 }
