@@ -151,7 +151,7 @@ func (l *leadership) unsent(ctx context.Context, id dfs.SessionID, files []meta.
 
 // intents seals a chunk, and returns a commit of each piece of a file that the intents in the chunk name. They include
 // pieces below the committed end: a commit of one file may cover records with unsent pieces of another. all is false when
-// a server with a copy has not answered.
+// a server with a copy has not answered, and the others are too few for a write.
 func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk) (files []meta.FileCommit, commit meta.ChunkCommit, all bool, err error) {
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
@@ -199,17 +199,23 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 			})
 		}
 	}
-	if len(dropped) > 0 { // nothing tells these two causes apart
+	if len(dropped) > 0 && err != nil { // a silent server may have the record that is missing before them
+		return nil, commit, false, err
+	} else if len(dropped) > 0 { // nothing tells these two causes apart
 		l.s.logger.Warn("the last writes to some files follow a record that no server has whole, and are dropped: a power cut tore it before its fsync, or all copies have rotted",
 			"session", c.Owner, "chunk", c.ID, "inodes", slices.Sorted(maps.Keys(dropped)))
 	}
-	// A torn copy is restored from the others, if they are enough for writes.
-	if torn := tornCopies(copies, commit.Committed); answered-len(torn) >= layout.MinWrite() {
+	// A torn copy is restored from the others, if they are enough for the commit.
+	enough := layout.MinWrite()
+	if all = err == nil || answered >= enough; all && l.s.node.Level() >= meta.LevelOf(&meta.Replay{Few: true}) {
+		enough = layout.Data()
+	}
+	if torn := tornCopies(copies, commit.Committed); answered-len(torn) >= enough {
 		for _, i := range torn {
 			commit.Servers[i] = 0
 		}
 	}
-	return files, commit, err == nil, nil
+	return files, commit, all, nil
 }
 
 // awaitsCopy reports whether a copy that could not be read may come back. Only an admin gives a silent server up. One that answers
@@ -289,8 +295,8 @@ func (x *sealedCopy) last() (end uint32) {
 	return end
 }
 
-// syncedRecords returns the records that may have been acknowledged, by offset. Such a record was on all copies, but one may
-// have lost it since. So a gap in a copy does not speak against it, and neither does one short copy on a server that has
+// syncedRecords returns the records that may have been acknowledged, by offset. Such a record was on all copies, but some may
+// have lost it since. So a gap in a copy does not speak against it, and neither does a short copy on a server that has
 // restarted. doubt says that too few fragments of such a record were found.
 func syncedRecords(copies []sealedCopy, layout dfs.Layout) (all map[uint32]*chunkpb.IntentsReply_Record, doubt bool) {
 	all, lasts := map[uint32]*chunkpb.IntentsReply_Record{}, make([]uint32, len(copies))
@@ -308,10 +314,10 @@ func syncedRecords(copies []sealedCopy, layout dfs.Layout) (all map[uint32]*chun
 				have++
 			case x.records != nil && lasts[i] <= off:
 				short++
-				never = never || !x.recovered || short > 1
+				never = never || !x.recovered
 			}
 		}
-		doubt = doubt || !never && short > 0 && have < layout.Data()
+		doubt = doubt || !never && short == 1 && have < layout.Data() // more are what a power cut leaves
 		return have < layout.Data() || never && have < layout.MinWrite()
 	})
 	return all, doubt

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -289,4 +292,38 @@ func tornRecord(t *testing.T, servers int) {
 	}
 	user{t, "B", c.Client()}.contents(f, synced)
 	c.whole()
+}
+
+// Two servers come back with old copies of their folders, and only the third has the last fsyncs.
+func TestOneCopyOfTheLastFsyncsIsEnough(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Options{ChunkServers: 3, SessionTTL: 2 * time.Second})
+	s := newScribe(c)
+	f, now := s.create("f"), dfs.Time{Sec: 1e9}
+	first := dfs.Intent{Ino: f, Mtime: now, Seq: 1}
+	s.commit(first, s.append(content(1, 9000), first))
+	last := s.append(content(2, 9000), dfs.Intent{Ino: f, Mtime: now, Seq: 2, Prev: 1})
+	for _, server := range c.chunks {
+		c.Kill(server.name)
+	}
+	for _, server := range c.chunks[:2] {
+		for _, name := range chunkFiles(t, server.dir) {
+			c.ok(os.Truncate(name, int64(last.Record)))
+		}
+	}
+	for _, server := range slices.Backward(c.chunks) {
+		c.Restart(server.name)
+	}
+	c.Eventually("three whole copies", func() error {
+		for _, server := range c.chunks {
+			if !slices.ContainsFunc(chunkFiles(t, server.dir), func(name string) bool {
+				stored, _ := os.ReadFile(name) // a repair may be replacing it
+				return bytes.Contains(stored, content(2, 9000)[:100])
+			}) {
+				return fmt.Errorf("%s lacks the record", server.name)
+			}
+		}
+		return nil
+	})
+	user{t, "B", c.Client()}.contents(f, content(2, 9000))
 }
