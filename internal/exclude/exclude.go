@@ -4,6 +4,7 @@ package exclude
 
 import (
 	"fmt"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -51,4 +52,27 @@ func Matches(patterns [][]byte, name string) bool {
 // Below reports whether a path below a folder is among the patterns.
 func Below(patterns [][]byte, folder string) bool {
 	return slices.ContainsFunc(patterns, func(p []byte) bool { return strings.HasPrefix(string(p), folder+"/") })
+}
+
+const tagPrefix = "dfs-exclude="
+
+// Tags returns patterns as the tags of a backup.
+func Tags(patterns [][]byte) (tags []string) {
+	for _, p := range patterns {
+		tags = append(tags, tagPrefix+url.QueryEscape(string(p)))
+	}
+	return tags
+}
+
+// FromTags is the reverse of Tags, for a folder in the backup.
+func FromTags(tags []string, folder string) (patterns [][]byte) {
+	above := strings.TrimSuffix(path.Clean("/"+folder), "/")
+	for _, tag := range tags {
+		text, is := strings.CutPrefix(tag, tagPrefix)
+		text, err := url.QueryUnescape(text)
+		if is && err == nil && (!path.IsAbs(text) || strings.HasPrefix(text, above+"/")) {
+			patterns = append(patterns, []byte(strings.TrimPrefix(text, above)))
+		}
+	}
+	return patterns
 }

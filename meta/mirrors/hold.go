@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/internal/exclude"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/proto/adminpb"
@@ -109,13 +110,16 @@ func (l *Leader) holder(ctx context.Context, req *mirrorpb.HoldRequest) (*mirror
 		c = l.newCopy(req.Copy, mirrorpb.Copy_SOURCE, 0)
 	}
 	c.Folder, c.Certificate = uint64(at.Ino), caller.ID
-	c.Plan = &mirrorpb.Plan{Place: duty.CutText(req.Host), EveryNanos: min(max(req.EveryNanos, int64(time.Second)), int64(everyMax))}
+	c.Plan = &mirrorpb.Plan{Place: duty.CutText(req.Host), Exclude: req.Exclude, EveryNanos: min(max(req.EveryNanos, int64(time.Second)), int64(everyMax))}
 	return c, nil
 }
 
 func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
 	if len(req.Keep)+int(min(req.Create, 1)) > holdsMax {
 		return nil, status.Errorf(codes.InvalidArgument, "a copy can hold %d snapshots", holdsMax)
+	}
+	if err := exclude.Check(req.Exclude); err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if !req.Look {
 		defer l.lockHolds(req.Copy)()
@@ -163,7 +167,7 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 	}
 	for _, p := range l.all() {
 		if s := p.State; p.Kind == mirrorpb.Copy_PROMOTED && p.Folder == c.Folder {
-			out.Promoted = &mirrorpb.Copy{Id: p.Id, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size}}
+			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size}}
 		}
 	}
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {

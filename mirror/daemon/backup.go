@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dfs/internal/exclude"
 	"dfs/mirror/restic"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/store"
@@ -71,7 +72,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		// restic forget groups by host and path, so the host must not depend on where the daemon runs.
 		made, _, err := w.repo.Backup(ctx, records, restic.Options{
 			Parent: parent, Time: time.Unix(0, r.to.TimeNanos), Path: string(r.Path), Host: fmt.Sprintf("dfs-%016x", r.Origin.Cluster),
-			Tags: []string{fmt.Sprint("dfs-snapshot=", r.to.Number)},
+			Tags: append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number)),
 		})
 		r.changed, r.backup = true, made.ID.String()
 		return err

@@ -164,6 +164,8 @@ func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
 		}
 
 		check(source.fs.Rename(ctx, root, dfs.RootIno, "top", dfs.RootIno, "old", 0))
+		check(source.fs.Sync(ctx))
+		target.fails(id, `has moved to "/old"`)
 		source.top = uint64(must(source.fs.MkdirAll(ctx, root, "/top", 0o755)).Ino)
 		check(source.fs.Sync(ctx))
 		source.order(id, mirrorpb.ControlRequest_REMOVE)
@@ -314,5 +316,27 @@ func TestDeadTargetLosesItsBaseAfterAWeekButNotByAJumpOfTheClock(t *testing.T) {
 		if time.Sleep(time.Minute); len(s.snapshots("mirror ")) > 0 {
 			t.Error("the base is still there")
 		}
+	})
+}
+
+func TestFailbackKeepsWhatWasExcludedAndWarnsOfWhatItCannotKnow(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		exclude := func(s *testSite, id uint64) *mirrorpb.State {
+			plan := s.await(id, "mirror", (*mirrorpb.Copy).NeedsWorker).Plan
+			plan.Exclude = [][]byte{[]byte("/large")}
+			must(call(t.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Plan: plan}))
+			return s.now(id)
+		}
+		first, want := exclude(target, id).Snapshot, source.tree(0)
+		source.write("later", 1)
+		target.now(id)
+		must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: first}))
+		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
+		back := source.follow(target, true, 0)
+		source.fails(back, `never got "/large"`)
+		if note := exclude(source, back).Note; !strings.Contains(note, "may never have reached") {
+			t.Errorf("note: %s", note)
+		}
+		source.has(0, want)
 	})
 }

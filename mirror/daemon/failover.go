@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -87,6 +88,11 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	if !followed && !r.accepted {
 		return errors.New("the source is no promoted mirror of this folder: promote it first, or run 'dfs mirror accept' to replace the folder's files all the same")
 	}
+	for _, pattern := range r.Promoted.GetPlan().GetExclude() {
+		if !r.accepted && !slices.ContainsFunc(c.Plan.Exclude, func(own []byte) bool { return bytes.Equal(own, pattern) }) {
+			return fmt.Errorf("the mirror has never got %q: to keep that here, add it again with --exclude; to remove it, run 'dfs mirror accept'", pattern)
+		}
+	}
 	name := time.Unix(0, c.AddedNanos).UTC().Format("before-rejoin-2006-01-02T15:04:05.000Z")
 	kept, err := callAdmin(ctx, w.home, adminpb.AdminClient.CreateFolderSnapshot, &adminpb.CreateFolderSnapshotRequest{
 		Folder: c.Folder, KnownAs: own.Path, Snapshot: &adminpb.CreateSnapshotRequest{Name: name, Nonce: c.Id, WithoutLate: true},
@@ -95,18 +101,21 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		return err
 	}
 	s := proto.CloneOf(w.state)
-	s.Rejoining, s.Torn, s.Origin, s.Note = false, true, r.Origin, "the snapshot "+name+" keeps the files as they were"
+	s.Rejoining, s.Rejoined, s.Torn, s.Origin = false, true, true, r.Origin
+	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone", own.Path, name)
 	if followed {
 		s.Replaces = r.Promoted.Id
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size
 		s.FreshNanos = theirs.Base.TimeNanos
-		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, nil)
+		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, c.Plan.Exclude)
 		if err != nil {
 			return err
 		}
-		if !unsent.Empty() {
+		if same := bytes.Equal(s.Excluded, w.excluded()); same && unsent.Empty() {
+			s.Note = "the mirror had got all changes; the snapshot " + name + " stays until you remove it"
+		} else if same {
 			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
 		}
 	}

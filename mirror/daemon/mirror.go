@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/exclude"
 	"dfs/mirror/folder"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
@@ -70,6 +71,14 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	return err
 }
 
+// untouched returns the patterns of what a former source has never sent. In any other mirror, an excluded name would only be stale.
+func (w *worker) untouched() [][]byte {
+	if w.state.Rejoined {
+		return w.copy.Plan.Exclude
+	}
+	return nil
+}
+
 // apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.
 func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base uint64, step string, o folder.Options) (done folder.Stats, err error) {
 	if o.Policies, o.Delete, o.Compare = true, true, true; d.Based() {
@@ -77,6 +86,7 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 			return done, err
 		}
 	}
+	o.Keep = func(path string) bool { return exclude.Matches(w.untouched(), "/"+path) }
 	err = w.transfer(ctx, from, d, step, snapshot.Options{Skip: o.Resume.Records}, func(records tree.Source) (err error) {
 		done, err = folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
 		return err
@@ -98,7 +108,7 @@ func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
 	}
 	for _, from := range []uint64{torn.Created.Number, 0} {
 		var d *snapshot.Delta
-		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, nil); err == nil {
+		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, w.untouched()); err == nil {
 			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{})
 		}
 		if !errors.Is(err, tree.ErrBase) {

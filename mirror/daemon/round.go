@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -54,7 +55,8 @@ func (w *worker) excluded() []byte { return hash(fmt.Sprintf("%q", w.copy.Plan.E
 func (w *worker) holding(round uint64) *mirrorpb.HoldRequest {
 	p, base := w.copy.Plan, w.state.Base.GetNumber()
 	req := &mirrorpb.HoldRequest{
-		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{base, round},
+		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Exclude: p.Exclude,
+		Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{base, round},
 	}
 	if w.check != nil {
 		req.Keep = append(req.Keep, w.check.base)
@@ -127,9 +129,10 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	} else if why != "" {
 		s.Origin, s.Base, s.Round = nil, nil, nil
 	}
-	if s.Origin == nil {
-		s.Origin = r.Origin
+	if s.SourcePath != nil && !bytes.Equal(s.SourcePath, hash(string(r.Path))) && !r.accepted {
+		return fmt.Errorf("the source has moved to %.200q, and nothing copies what is at its old path: to follow it, run 'dfs %s accept'", r.Path, w.copy.Noun())
 	}
+	s.Origin, s.SourcePath = cmp.Or(s.Origin, r.Origin), hash(string(r.Path))
 	if r.accepted {
 		s.Tried.Accepts, s.Spared, s.Note = r.orders.Accepts, 0, ""
 	}

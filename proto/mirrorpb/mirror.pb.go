@@ -1593,6 +1593,8 @@ type State struct {
 	Settings      []byte                 `protobuf:"bytes,25,opt,name=settings,proto3" json:"settings,omitempty"`                          // their hash
 	Replaces      uint64                 `protobuf:"fixed64,26,opt,name=replaces,proto3" json:"replaces,omitempty"`                        // after a rejoin: the mirror that followed this folder
 	SnapshotName  string                 `protobuf:"bytes,27,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"`
+	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"` // its hash
+	Rejoined      bool                   `protobuf:"varint,29,opt,name=rejoined,proto3" json:"rejoined,omitempty"`                      // what the plan excludes may be the only copy, and stays
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1816,6 +1818,20 @@ func (x *State) GetSnapshotName() string {
 	return ""
 }
 
+func (x *State) GetSourcePath() []byte {
+	if x != nil {
+		return x.SourcePath
+	}
+	return nil
+}
+
+func (x *State) GetRejoined() bool {
+	if x != nil {
+		return x.Rejoined
+	}
+	return false
+}
+
 type Round struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            *Snapshot              `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
@@ -1997,6 +2013,7 @@ type HoldRequest struct {
 	Whole         uint64                 `protobuf:"varint,9,opt,name=whole,proto3" json:"whole,omitempty"`      // the mirror has this one by now
 	Settings      bool                   `protobuf:"varint,10,opt,name=settings,proto3" json:"settings,omitempty"`
 	Look          bool                   `protobuf:"varint,11,opt,name=look,proto3" json:"look,omitempty"`         // change nothing
+	Exclude       [][]byte               `protobuf:"bytes,13,rep,name=exclude,proto3" json:"exclude,omitempty"`    // for the admin of the source
 	Advanced      bool                   `protobuf:"varint,12,opt,name=advanced,proto3" json:"advanced,omitempty"` // a round has ended, or a long one has gone on. Without that, the snapshots expire
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2107,6 +2124,13 @@ func (x *HoldRequest) GetLook() bool {
 		return x.Look
 	}
 	return false
+}
+
+func (x *HoldRequest) GetExclude() [][]byte {
+	if x != nil {
+		return x.Exclude
+	}
+	return nil
 }
 
 func (x *HoldRequest) GetAdvanced() bool {
@@ -3278,7 +3302,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xe3\x06\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xa0\a\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3311,7 +3335,10 @@ const file_mirror_proto_rawDesc = "" +
 	"\x04size\x18\x18 \x01(\x03R\x04size\x12\x1a\n" +
 	"\bsettings\x18\x19 \x01(\fR\bsettings\x12\x1a\n" +
 	"\breplaces\x18\x1a \x01(\x06R\breplaces\x12#\n" +
-	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\"\xa3\x01\n" +
+	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\x12\x1f\n" +
+	"\vsource_path\x18\x1c \x01(\fR\n" +
+	"sourcePath\x12\x1a\n" +
+	"\brejoined\x18\x1d \x01(\bR\brejoined\"\xa3\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
@@ -3328,7 +3355,7 @@ const file_mirror_proto_rawDesc = "" +
 	"totalFiles\x12\x1f\n" +
 	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
 	"totalBytes\x12\x14\n" +
-	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xaa\x02\n" +
+	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xc4\x02\n" +
 	"\vHoldRequest\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x18\n" +
 	"\afollows\x18\x02 \x01(\bR\afollows\x12\x12\n" +
@@ -3342,7 +3369,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05whole\x18\t \x01(\x04R\x05whole\x12\x1a\n" +
 	"\bsettings\x18\n" +
 	" \x01(\bR\bsettings\x12\x12\n" +
-	"\x04look\x18\v \x01(\bR\x04look\x12\x1a\n" +
+	"\x04look\x18\v \x01(\bR\x04look\x12\x18\n" +
+	"\aexclude\x18\r \x03(\fR\aexclude\x12\x1a\n" +
 	"\badvanced\x18\f \x01(\bR\badvanced\"\x81\x02\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +

@@ -123,7 +123,7 @@ var table = []row{
 	{"mirror/snapshot", ". client client/fetch mirror/tree proto/mirrorpb"},
 	{"mirror/verify", ". client object mirror/tree internal/access internal/exclude"},
 	{"mirror/settings", ". client rpc proto/* internal/adminclient internal/wait"},
-	{"mirror/daemon", ". auth client rpc mirror/* proto/* internal/adminclient internal/pace internal/wait"},
+	{"mirror/daemon", ". auth client rpc mirror/* proto/* internal/adminclient internal/exclude internal/pace internal/wait"},
 	{"mirror/store", "internal/disk"},
 	{"mirror/restic", ". mirror/store mirror/tree internal/wait"},
 	{"csi/kube", "internal/wait"},

@@ -39,9 +39,9 @@ func Commands(env *command.Env, restore *cobra.Command) []*cobra.Command {
 }
 
 func (g *verbs) common() []*cobra.Command {
-	accept := "Confirm a restored source, or a missing or other repository"
+	accept := "Confirm a moved or restored source, or a missing or other repository"
 	if g.noun == "mirror" {
-		accept = "Confirm another or a restored source, or a round that has replaced much"
+		accept = "Confirm another, a moved or a restored source, or a round that has replaced much"
 	}
 	return []*cobra.Command{
 		g.newList(), g.newRemove(),

@@ -56,7 +56,7 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 	}
 	fmt.Fprintf(hints, "%s is writable, with the source's files as of %s.\n", cli.Printable(string(c.Path)), command.TimeText(timeOf(c.State.FreshNanos)))
 	if c.State.Base.GetFinal() {
-		fmt.Fprintln(hints, "The source was demoted by then.")
+		fmt.Fprintln(hints, "The source was demoted then. So no change is lost, unless 'dfs mirror promote' has run there since.")
 	} else {
 		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
 	}
