@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
+	"dfs/internal/exclude"
 	"dfs/internal/transfer"
 	"dfs/mirror/restic"
 	"dfs/mirror/store"
@@ -72,6 +73,10 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	b.note("from %s", describe(b.snapshot))
+	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
+		b.Exclude = append(b.Exclude, never...)
+		b.note("it has excluded %q, which stays as it is", never)
+	}
 	found := errors.New("the top is readable") // which is worth knowing before the target is created
 	if err := b.walk(ctx, func(*entry) error { return found }); !errors.Is(err, found) {
 		return err

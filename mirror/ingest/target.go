@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
 	"dfs/mirror/folder"
+	"dfs/mirror/tree"
 )
 
 // findTarget follows no symlink, because any user may have put one there.
@@ -37,7 +39,12 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error) {
 	for ; len(j.missing) > 0; j.missing = j.missing[1:] {
 		owner := dfs.Cred{UID: j.top.UID, GID: j.top.GID, Checked: true}
-		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], 0o755); err != nil {
+		mode := uint32(0o755)
+		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
+			owner, mode = root, 0o700
+			j.note("created the folder %q above the target, for root only", j.missing[0])
+		}
+		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], mode); err != nil {
 			return nil, fmt.Errorf("create the target: %w", err)
 		}
 	}
@@ -56,12 +63,22 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	switch {
 	case e.in == nil && len(j.missing) == 0:
 		e.old = j.top
+		j.keepClosed(e)
 	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0:
 		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
 			return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
 		}
 	}
 	return nil
+}
+
+// keepClosed takes from the top the rights that would open a private target.
+func (j *job) keepClosed(top *entry) {
+	if top.Mode&^j.top.Mode&0o011 != 0 {
+		j.note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
+		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
+		top.Xattrs = slices.DeleteFunc(top.Xattrs, func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL })
+	}
 }
 
 // within reports whether a folder of dfs is another one, or below it.

@@ -27,7 +27,7 @@ func TestDiffAndBackupAsTheManualHasThem(t *testing.T) {
 	tool(t, "restic", "restic")
 	h.startMirror()
 	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest; " + sameTrees
-	h.run(0, env+fillSite+`echo secret >pw; dfs quota set site 1GiB; dfs backup add site $V/site --password-file pw --every 1h; dfs snapshot create one; `+changeSite+`
+	h.run(0, env+fillSite+`echo secret >pw; dfs quota set site 1GiB; dfs backup add site $V/site --password-file pw --every 1h --exclude /cache; dfs snapshot create one; `+changeSite+`
 		dfs diff site --since one | LC_ALL=C sort >got; diff got - <<END
 added     private/new
 changed   append  (data, mtime)
@@ -43,7 +43,9 @@ END
 		dfs snapshot create two; dfs diff --root /site --since one --until two --ranges -o json | grep '"large".*8192,5'
 		dfs backup now site; dfs backup verify site; dfs status | grep '^backup  */site .* old'; test $(ls site/.dfs-snapshots | grep -c for-diff) = 0
 		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
-		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored`,
+		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
+		touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
+		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700`,
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
 	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,
