@@ -73,10 +73,18 @@ func (v View) SnapshotNamed(name string) (Snapshot, error) {
 	return pick(list, name)
 }
 
+// MirrorAuthor is who has created the snapshots at the target of a mirror.
+const MirrorAuthor = "dfs mirror"
+
 // pick is SnapshotNamed for a list.
 func pick(list []Snapshot, name string) (Snapshot, error) {
 	if i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name }); i >= 0 {
 		return list[i], nil
+	}
+	for i := len(list) - 1; name == "@latest" && i >= 0; i-- { // any other snapshot of a mirror may have half a round
+		if list[i].By == MirrorAuthor {
+			return list[i], nil
+		}
 	}
 	if t, err := time.Parse("@"+time.RFC3339Nano, name); err == nil {
 		if !strings.ContainsAny(name, ".,") {

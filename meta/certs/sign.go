@@ -74,6 +74,11 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		}
 	case role == auth.CSI:
 		return nil, status.Error(codes.PermissionDenied, "a controller needs a token: run 'dfs auth token --role csi --path FOLDER'")
+	case role == auth.Mirror && s.trustsStrangers():
+		if err := l.term.Need(ctx, meta.TrustLevel); err != nil { // an older master would not know its certificate
+			return nil, s.group.Failure(err)
+		}
+		req.Restrict = uint32(dfs.ReadOnly)
 	case role == auth.Mirror:
 		return nil, status.Error(codes.PermissionDenied, "a mirror needs a token of its source: run 'dfs auth token --role mirror --path FOLDER' there")
 	case rpc.Identity(ctx).Role == auth.Admin:

@@ -59,7 +59,7 @@ func (l *Leader) thin(ctx context.Context, c *mirrorpb.Copy) error {
 	if c.Kind != mirrorpb.Copy_MIRROR && c.Kind != mirrorpb.Copy_PROMOTED || c.Paused || c.Promoting() {
 		return nil
 	}
-	list, err := l.snapshotsBy(ctx, mirrorpb.MirrorAuthor, uint64(areaAt(c.Folder)))
+	list, err := l.snapshotsBy(ctx, meta.MirrorAuthor, uint64(areaAt(c.Folder)))
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		parent, r.from = nil, 0
 	}
 	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
-	if r.backup = w.state.Backup; err != nil || d.Empty() && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
+	if r.backup = w.state.Backup; err != nil || d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
 		return err
 	}
 	return w.transfer(ctx, w.home, d, "copying", snapshot.Options{Settings: r.Settings}, func(records tree.Source) error {

@@ -11,6 +11,7 @@ import (
 	"dfs/client"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
+	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -76,6 +77,9 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		back := source.follow(target, true, 0)
 		if s := source.await(back, "round", func(c *mirrorpb.Copy) bool { return c.State.Done.Rounds > 0 }).State; s.Last.Bytes != 4 {
 			t.Errorf("the failback: %v", s)
+		}
+		if list := must(callAdmin(ctx, source.site, adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})).Quotas; len(list) > 0 {
+			t.Errorf("the old source still has %v", list)
 		}
 		source.has(0, target.tree(0))
 	})
@@ -159,7 +163,7 @@ func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
 		}
 		target.has(target.now(id).Snapshot, source.tree(0))
 		time.Sleep(time.Minute)
-		if list := target.snapshots(mirrorpb.MirrorAuthor); len(list) != 2 || !target.warns("MIRROR_REPLACED") {
+		if list := target.snapshots(meta.MirrorAuthor); len(list) != 2 || !target.warns("MIRROR_REPLACED") {
 			t.Errorf("want the spared snapshot and the newest, and a note: %v", list)
 		}
 

@@ -80,7 +80,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 // the snapshot that the mirror copied last, that is their common state, and the first round goes back there.
 func (w *worker) rejoin(ctx context.Context, r *round) error {
 	c, theirs := w.copy, r.Promoted.GetState()
-	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Keep: []uint64{theirs.GetBase().GetNumber()}, Look: true})
+	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Keep: []uint64{theirs.GetBase().GetNumber()}, Look: true, Settings: true})
 	if err != nil {
 		return err
 	}
@@ -105,6 +105,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone", own.Path, name)
 	if followed {
 		s.Replaces = r.Promoted.Id
+		if err := settings.LiftQuotas(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings); err != nil {
+			return err
+		}
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size

@@ -67,6 +67,9 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	}
 	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
 	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
+	if errors.Is(err, dfs.EDQUOT) || errors.Is(err, dfs.EXDEV) {
+		err = fmt.Errorf("%w: a quota or a subvolume of this cluster is in the way; see 'dfs quota list'", err)
+	}
 	r.grown = done.Written.Bytes - r.lost
 	return err
 }

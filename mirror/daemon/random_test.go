@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
+	"dfs/meta"
 	"dfs/proto/mirrorpb"
 )
 
@@ -135,7 +136,7 @@ func failOverAndBack(t *testing.T, rng *rand.Rand) {
 			target.has(target.promote(id).Snapshot, target.tree(0))
 			mend()
 		}
-		for _, s := range target.snapshots(mirrorpb.MirrorAuthor) {
+		for _, s := range target.snapshots(meta.MirrorAuthor) {
 			if got := target.tree(s.Number); !states[got] {
 				t.Fatalf("the source was never like %s:\n%s", s.Name, got)
 			}

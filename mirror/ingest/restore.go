@@ -92,8 +92,12 @@ func (b *backup) choose(all []restic.Snapshot) (none restic.Snapshot, _ error) {
 	if len(all) == 0 {
 		return none, fmt.Errorf("%s has no backup", b.Source)
 	}
+	host, of, named := strings.Cut(string(b.Of), ":/")
+	if !named || strings.Contains(host, "/") {
+		host, of = "", string(b.Of)
+	}
 	fitting := slices.DeleteFunc(slices.Clone(all), func(s restic.Snapshot) bool {
-		return !strings.HasPrefix(s.ID.String(), b.ID) || len(b.Of) > 0 && s.Path != path.Clean("/"+string(b.Of))
+		return !strings.HasPrefix(s.ID.String(), b.ID) || len(b.Of) > 0 && s.Path != path.Clean("/"+of) || host != "" && s.Host != host
 	})
 	if len(fitting) == 0 {
 		return none, fmt.Errorf("%s has no such backup: the newest is %s", b.Source, describe(all[len(all)-1]))
@@ -103,6 +107,8 @@ func (b *backup) choose(all []restic.Snapshot) (none restic.Snapshot, _ error) {
 			return none, cli.Usagef("the ids of several backups begin with %s", b.ID)
 		} else if s.Path != fitting[0].Path {
 			return none, cli.Usagef("%s has backups of several folders, such as %q and %q: name one with --of", b.Source, fitting[0].Path, s.Path)
+		} else if s.Host != fitting[0].Host {
+			return none, cli.Usagef("%s has backups of this folder from several clusters, first %q and later %q: name one with --of", b.Source, fitting[0].Host+":"+s.Path, s.Host+":"+s.Path)
 		}
 	}
 	for _, s := range slices.Backward(fitting) {

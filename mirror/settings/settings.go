@@ -82,6 +82,20 @@ func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top df
 	return refused, failure
 }
 
+// LiftQuotas removes the quotas of folders that some settings have. A former source must take what its successor has allowed.
+func LiftQuotas(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
+	had, none := &mirrorpb.Settings{}, &mirrorpb.Settings{}
+	err := proto.Unmarshal(encoded, had)
+	for _, q := range had.Quotas {
+		if q.Kind == uint32(adminpb.Quota_FOLDER) {
+			none.Quotas = append(none.Quotas, &mirrorpb.Settings_Quota{Kind: q.Kind, Path: q.Path})
+		}
+	}
+	encoded, encodeErr := proto.Marshal(none)
+	refused, failure := Apply(ctx, admin, fs, top, encoded)
+	return errors.Join(append(refused, err, encodeErr, failure)...)
+}
+
 // find follows no symlink.
 func find(ctx context.Context, fs *client.FS, at dfs.Ino, below string) (dfs.Ino, error) {
 	for name := range strings.FieldsFuncSeq(path.Clean("/"+below), func(r rune) bool { return r == '/' }) {

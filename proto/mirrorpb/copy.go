@@ -20,12 +20,9 @@ func (c *Copy) NeedsWorker() bool { return c.GetKind() == Copy_BACKUP || c.GetKi
 // Promoting reports whether a mirror is to become an ordinary folder.
 func (c *Copy) Promoting() bool { return c.GetKind() == Copy_MIRROR && c.Orders.GetPromotes() > 0 }
 
-// MirrorAuthor is who has created the snapshots at the target of a mirror.
-const MirrorAuthor = "dfs mirror"
-
 const snapshotLayout = "mirror-2006-01-02T15:04:05Z"
 
-// SnapshotName names such a snapshot after the moment at which the source was like it. A further one of that second adds ".2".
+// SnapshotName names a snapshot of a mirror after the moment at which the source was like it. A further one of that second adds ".2".
 func SnapshotName(moment time.Time) string { return moment.UTC().Format(snapshotLayout) }
 
 // MomentOf is the reverse of SnapshotName.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -45,7 +46,9 @@ END
 		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
 		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
 		touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
-		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700`,
+		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700
+		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
+		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
 	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,
@@ -59,12 +62,38 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 	b.startMirror()
 	env := "B=" + b.dir + " MA=" + a.addrs[0] + " MB=" + b.addrs[0] + "; " + sameTrees
 	a.run(0, env+fillSite+`dfs auth require --masters $MA; dfs auth require --masters $MB; dfs auth token --masters $MA --role mirror --path /site --uses 1 -o name >token
-		dfs mirror add $MA $B/site --token-file token --every 5m; same site $B/site; `+
+		dfs mirror add $MA $B/site --token-file token --every 5m; same site $B/site; cat $B/site/.dfs-snapshots/@latest/remove; `+
 		failsWith("touch $B/site/new", "Read-only")+failsWith("dd if=token of=$B/site/append conv=notrunc", "Read-only")+changeSite+`
 		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; echo unsent >site/unsent
-		dfs mirror promote $B/site; echo new >$B/site/new
+		dfs mirror promote $B/site; sleep 1; cat $B/site/.dfs-snapshots/@latest/d/moved; echo new >$B/site/new
 		dfs auth token --masters $MB --role mirror --path /site --uses 1 -o name >token
 		dfs mirror add $MB site --token-file token --rejoin >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
 		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
 		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))
+}
+
+func TestDatabasesStartAfterAPromotionInTheMiddleOfARound(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	from, to := a.mount(t, "allow-other"), other.mount(t, "allow-other")
+	must(t, os.Chmod(other.dir, 0o755))
+	history{other, t, to.dir}.startMirror()
+	a.run(0, "mkdir db; sqlite3 db/lite 'CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(9999))'")
+	p := startPostgres(t, a.cluster, from, "db/pg")
+	p.run("pgbench", "-t", "10", "bench")
+	load := p.command("pgbench", "-n", "-T", "3", "bench")
+	must(t, load.Start())
+	add := "dfs mirror add " + a.addrs[0] + " " + to.dir + "/db --from /db"
+	a.run(0, add)
+	must(t, load.Wait())
+	p.run("psql", "bench", "-c", "UPDATE pgbench_accounts SET abalance = 1 WHERE aid < 30000")
+	p.ctl(from, "stop")
+	a.run(0, "sqlite3 db/lite 'DELETE FROM t'; "+add+" --rate 100KiB --no-wait; cd "+to.dir+`
+		for i in $(seq 600); do dfs mirror list db | grep 'copying: .*iB of' && break; sleep .1; done; test $i -lt 600
+		dfs mirror promote db; rm db/pg/postmaster.pid; test $(sqlite3 db/lite 'SELECT count(*) FROM t') = 1`)
+	p.ctl(to, "start")
+	p.run("pg_amcheck", "--install-missing", "bench")
+	if f := strings.Split(strings.TrimSpace(p.sums()), "|"); len(f) != 3 || f[0] != f[1] || f[1] != f[2] {
+		t.Errorf("sums that must be the same: %q", f)
+	}
+	p.ctl(to, "stop")
 }

@@ -17,6 +17,8 @@ import (
 
 var errUnattended = errors.New("no dfs-mirror runs in this cluster: the work begins when you start one, as by 'dfs setup mirror'")
 
+const mendRepository = "move the packs that 'restic check --read-data' names out of the repository, run 'restic rebuild-index', then 'dfs backup now' and 'dfs backup verify'"
+
 // lineEvery is the time between lines of progress, without a terminal.
 const lineEvery = 10 * time.Second
 
@@ -61,6 +63,8 @@ func (g *verbs) awaitRound(cmd *cobra.Command, ordered *mirrorpb.Copy) error {
 	case err != nil:
 	case c.State.Done.Rounds < n:
 		err = fmt.Errorf("the round with %s has failed, and will be tried again: %s", c.Plan.Place, c.State.Error)
+	case c.Kind == mirrorpb.Copy_BACKUP && c.State.Differs != "":
+		err = errors.New("the round has ended, but may share damaged data with earlier backups until 'dfs backup verify' passes: " + mendRepository)
 	case c.State.Base.GetUnflushed():
 		err = errors.New("the round has ended, but may lack the last changes of a mount that did not write back in time: see 'dfs status' at the source")
 	}
@@ -76,6 +80,8 @@ func (g *verbs) awaitVerification(cmd *cobra.Command, ordered *mirrorpb.Copy) er
 		fmt.Fprintln(cmd.ErrOrStderr(), "the copy equals its source's snapshot")
 	case c.State.VerifyError != "":
 		err = fmt.Errorf("cannot verify: %s", c.State.VerifyError)
+	case c.Kind == mirrorpb.Copy_BACKUP:
+		err = fmt.Errorf("the backup is damaged: %s; %s", c.State.Differs, mendRepository)
 	default:
 		err = fmt.Errorf("the copy differs from its source: %s; a round now reads everything again, so verify once more", c.State.Differs)
 	}

@@ -11,6 +11,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -80,7 +81,7 @@ func (g *verbs) snapshotAt(ctx context.Context, c *mirrorpb.Copy, when string) (
 	var newest time.Time
 	for _, s := range list.Snapshots { // a rollback adds one of an earlier moment
 		moment, err := mirrorpb.MomentOf(s.Name)
-		if err == nil && s.By == mirrorpb.MirrorAuthor && (s.Name == when || noTime == nil && !moment.After(limit) && !moment.Before(newest)) {
+		if err == nil && s.By == meta.MirrorAuthor && (s.Name == when || noTime == nil && !moment.After(limit) && !moment.Before(newest)) {
 			best, newest = s, moment
 		}
 	}
