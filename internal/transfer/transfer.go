@@ -68,10 +68,11 @@ type Count struct {
 
 // Progress is the state of a job.
 type Progress struct {
-	Done, Total Count // with holes and unchanged files
-	Counted     bool  // Total is complete
-	Read        int64 // bytes from the source
-	Copied      Count // written and read back
-	Unchanged   int64 // files that had the right content
-	Removed     int64 // names, by Job.Delete
+	Done, Total Count         // with holes and unchanged files
+	Spent       time.Duration // without the wait for another job
+	Counted     bool          // Total is complete
+	Read        int64         // bytes from the source
+	Copied      Count         // written and read back
+	Unchanged   int64         // files that had the right content
+	Removed     int64         // names, by Job.Delete
 }

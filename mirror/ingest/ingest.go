@@ -241,9 +241,12 @@ func (j *job) showProgress(ctx context.Context, from origin) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
-		for more := true; more; {
+		for began, more := time.Now(), true; more; {
 			more = wait.For(ctx, progressEvery)
-			j.advance(func(p *transfer.Progress) { j.listener(transfer.Event{Progress: new(*p)}) })
+			j.advance(func(p *transfer.Progress) {
+				p.Spent = time.Since(began)
+				j.listener(transfer.Event{Progress: new(*p)})
+			})
 		}
 	})
 	tasks.Go(func() {

@@ -24,11 +24,11 @@ const (
 // report shows the events of a job.
 type report struct {
 	*options
-	cmd          *cobra.Command
-	view         view
-	asks         bool
-	began, shown time.Time
-	openLine     bool
+	cmd      *cobra.Command
+	view     view
+	asks     bool
+	shown    time.Time
+	openLine bool
 }
 
 type view struct {
@@ -55,7 +55,7 @@ type item struct {
 }
 
 func newReport(cmd *cobra.Command, o *options, target string) *report {
-	return &report{options: o, cmd: cmd, began: time.Now(), shown: time.Now(), view: view{Schema: o.schema, Target: target, DryRun: o.job.DryRun}}
+	return &report{options: o, cmd: cmd, shown: time.Now(), view: view{Schema: o.schema, Target: target, DryRun: o.job.DryRun}}
 }
 
 func (r *report) add(l *list, i *transfer.Item) (at string) {
@@ -84,10 +84,10 @@ func (r *report) show(e *transfer.Event) {
 		p := e.Progress
 		v.Copied, v.Unchanged, v.Removed, v.ReadBytes = p.Copied, p.Unchanged, p.Removed, p.Read
 		if r.openLine = command.IsTerminal(os.Stderr); r.openLine {
-			fmt.Fprint(hints, progressText(p, time.Since(r.began)))
+			fmt.Fprint(hints, progressText(p))
 		} else if time.Since(r.shown) >= lineEvery {
 			r.shown = time.Now()
-			fmt.Fprintln(hints, progressText(p, time.Since(r.began)))
+			fmt.Fprintln(hints, progressText(p))
 		}
 	case e.Note != "":
 		fmt.Fprintln(hints, e.Note)
@@ -103,14 +103,14 @@ func (r *report) clearLine() {
 
 func size(n int64) string { return text.Bytes(uint64(max(n, 0))) }
 
-func progressText(p *transfer.Progress, spent time.Duration) string {
-	rate := size(int64(float64(p.Read)/spent.Seconds())) + "/s"
+func progressText(p *transfer.Progress) string {
+	rate := size(int64(float64(p.Read)/p.Spent.Seconds())) + "/s"
 	work := func(c transfer.Count) float64 { return float64(c.Bytes) + float64(c.Files)*fileBytes }
 	done, total := work(p.Done), work(p.Total)
 	if !p.Counted || done == 0 || done >= total {
 		return fmt.Sprintf("%s, %s, %s, %s verified", text.Count(int(p.Done.Files), "file"), size(p.Done.Bytes), rate, size(p.Copied.Bytes))
 	}
-	left := time.Duration(min(spent.Seconds()*(total-done)/done, 1e9)+1) * time.Second
+	left := time.Duration(min(p.Spent.Seconds()*(total-done)/done, 1e9)+1) * time.Second
 	return fmt.Sprintf("%d of %s, %s of %s, %s, %v left", p.Done.Files, text.Count(int(p.Total.Files), "file"), size(p.Done.Bytes), size(p.Total.Bytes), rate, left)
 }
 

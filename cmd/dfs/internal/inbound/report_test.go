@@ -1,0 +1,18 @@
+package inbound
+
+import (
+	"testing"
+	"time"
+
+	"dfs/internal/transfer"
+)
+
+func TestTimeLeftNeedsTheWholeTotal(t *testing.T) {
+	p := transfer.Progress{Done: transfer.Count{Files: 1, Bytes: 1 << 20}, Total: transfer.Count{Files: 4, Bytes: 4 << 20}, Read: 1 << 20, Spent: 2 * time.Second}
+	for _, want := range []string{"1 file, 1.0 MiB, 512.0 KiB/s, 0 B verified", "1 of 4 files, 1.0 MiB of 4.0 MiB, 512.0 KiB/s, 7s left"} {
+		if got := progressText(&p); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+		p.Counted = true
+	}
+}
