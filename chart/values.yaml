@@ -87,7 +87,7 @@ controller:
   resizerImage: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
   # The sidecar that takes snapshots.
   snapshotterImage: registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1
-  # Where the controller, the operator and the S3 gateways run.
+  # Where the controller, the operator, the S3 gateways and `dfs-mirror` run.
   nodeSelector: {}
   # The affinity of those pods.
   affinity: {}
@@ -139,6 +139,14 @@ s3:
   args: []
   # Resources of each gateway.
   resources: {requests: {cpu: 50m, memory: 128Mi}}
+
+mirror:
+  # Run `dfs-mirror`, which makes [backups](../docs/manual/back-up-files.md) and mirrors. Not with `existing`.
+  enabled: false
+  # A PersistentVolumeClaim outside of this dfs, for repositories below `/vault`. Empty: backups go only to buckets.
+  claim: ""
+  # Resources of `dfs-mirror`.
+  resources: {requests: {cpu: 50m, memory: 256Mi}}
 
 monitoring:
   # Install dashboards as a ConfigMap, and alerts as a `PrometheusRule` with a `PodMonitor` (a ConfigMap without those CRDs).

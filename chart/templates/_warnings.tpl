@@ -20,8 +20,8 @@ cluster.disks has {{ . }}, where data may not outlive a reboot: mount the disk o
 cluster.masterDir is in {{ . }}/chunk, which belongs to the chunk server: take a folder such as {{ . }}/master
 {{- end }}
 {{- end }}
-{{- range $section := list "cluster" "controller" "node" "s3" }}
-{{- range $name, $resources := get $.Values $section }}
+{{- range $section := list "cluster" "controller" "node" "s3" "mirror" }}
+{{- range $name, $resources := get $.Values $section | default dict }}
 {{- if and (lower $name | hasSuffix "resources") (toJson $resources | regexMatch "\"memory\":\"[0-9.]+m\"") }}
 {{ $section }}.{{ $name }} has memory with the unit m, which Kubernetes reads as thousandths of a byte: write Mi
 {{- end }}

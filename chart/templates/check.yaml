@@ -11,6 +11,8 @@
   {{- fail "existing: want TOKEN@ADDRESS, as 'dfs auth token --role csi --path /k8s' prints it. With several addresses, write --set 'existing={TOKEN@A,B,C}'" }}
 {{- else if and .Values.s3.enabled $existing (not (regexMatch $token (trim .Values.s3.token))) }}
   {{- fail "s3.token: want TOKEN@ADDRESS, as 'dfs auth token --role s3' prints it" }}
+{{- else if and (.Values.mirror).enabled $existing }}
+  {{- fail "mirror.enabled needs an admin's certificate, which the chart has only for its own cluster: run 'dfs setup mirror' on a machine of the existing one" }}
 {{- end }}
 {{- if or (gt (len .Release.Name) 40) (not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name)) }}
   {{- fail "the name of the release: want at most 40 letters, digits and dashes, with a letter first" }}

@@ -31,6 +31,8 @@ step_values() {
   fails 'say where the data goes' chart template dfs storage
   fails 'only one of them' chart template dfs storage --set "$own,existing=$token@a"
   fails 'want TOKEN@ADDRESS' chart template dfs storage --set existing=192.0.2.1
+  fails 'dfs setup mirror' chart template dfs storage --set "existing=$token@a,mirror.enabled=true"
+  says 'claimName: "vault"' chart template dfs storage --set "$own,mirror.enabled=true,mirror.claim=vault"
   fails 'whole path of a folder' chart template dfs storage --set 'cluster.disks={srv}'
   fails 'a folder twice' chart template dfs storage --set 'cluster.disks={/srv/a,/srv/a/}'
   fails 'masters' chart template dfs storage --set "$own,cluster.masters=2"
