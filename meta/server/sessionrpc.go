@@ -129,6 +129,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		out.Expired = true
 		return out, nil
 	}
+	defer l.forgetIfEnded(id)
 	l.leases.Heard(id)
 	l.leases.NoteFeatures(id, req.Understands)
 	l.leases.NoteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
@@ -156,6 +157,18 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	l.noteWork(id, req.Work)
 	out.RowsWanted, out.OperationsWanted = l.watchers.wanted(id, l.sessionCount)
 	return out, nil
+}
+
+// forgetIfEnded follows a heartbeat, which the end of its session may have overtaken. Flushes would wait for what it has brought back.
+func (l *leadership) forgetIfEnded(id dfs.SessionID) {
+	exists := true
+	err := l.s.node.LocalRead(func(v meta.View) (err error) {
+		_, exists, err = v.Session(id)
+		return err
+	})
+	if err == nil && !exists {
+		l.removeSession(id)
+	}
 }
 
 // CloseSession ends a session for its client.
