@@ -65,7 +65,8 @@ addresses of the masters. Keep it secret until it ends: any program that has it 
 A gateway can read the secrets of the S3 keys within its folder. A master gets the key of the
 certificate authority (CA), and so all rights.
 
---role csi --path FOLDER makes the token of the Kubernetes driver, and the folder for its volumes.`,
+--role csi --path FOLDER makes the token of the Kubernetes driver, and the folder for its volumes.
+--role mirror --path FOLDER lets another cluster follow that folder.`,
 		Example: `  dfs auth token --role mount --uses 1
   dfs auth token --ro --path /home/ann                   # mounts that read this folder only
   dfs auth token --role chunk,mount --for 1h             # a new machine with disks

@@ -36,6 +36,7 @@ type Job struct {
 	ID       string    // the beginning of a backup's id
 	Of       []byte    // the folder that was backed up
 	Only     []byte    // a folder in the backup
+	Settings bool      // set them also in a target that is not empty
 }
 
 // Access says how to reach a bucket.

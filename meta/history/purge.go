@@ -76,6 +76,11 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	if err != nil {
 		return nil, nil, duty.RefusedFor(err)
 	}
+	for number := range copies.Snapshots {
+		if k.cfg.Newest(number) {
+			return nil, nil, status.Error(codes.FailedPrecondition, "a mirror needs this file to undo half a round: remove it at the source, or replace it by a new file, and run 'dfs mirror now' first")
+		}
+	}
 	if len(copies.Earlier) > 0 {
 		notes = append(notes, earlierText(copies.Earlier))
 	}

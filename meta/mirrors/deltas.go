@@ -98,12 +98,13 @@ func (d *deltas) page(ctx context.Context, who delta.Caller, req *mirrorpb.Delta
 
 // use returns the pair of a key, and counts the caller until its context ends.
 func (d *deltas) use(ctx context.Context, k delta.Key) *pair {
+	p := &pair{turn: semaphore.NewWeighted(1), left: time.Now()}
+	p.Pair = delta.New(k, func() error { return cmp.Or(d.term.Context().Err(), d.abandoned(p)) })
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := d.pairs[k]
-	if p == nil {
-		p = &pair{turn: semaphore.NewWeighted(1), left: time.Now()}
-		p.Pair = delta.New(k, func() error { return cmp.Or(d.term.Context().Err(), d.abandoned(p)) })
+	if known := d.pairs[k]; known != nil {
+		p = known
+	} else {
 		var oldest *pair
 		for _, other := range d.pairs {
 			if oldest == nil || other.left.Before(oldest.left) {

@@ -3,7 +3,9 @@
 // It stores the definition and state of each copy (define.go, worker.go), keeps the snapshots that a copy reads (hold.go), answers for
 // deltas (deltas.go), and says who may write in a mirror (fence.go). See docs/internals/mirror.md.
 //
-// Lock order: the sealer of certs, Leader.changing, Leader.mu.
+// Lock order, after Leader.holding:
+//
+//	meta/certs.Leader.enabling > Leader.changing > Leader.mu
 package mirrors
 
 import (
@@ -57,10 +59,11 @@ type Leader struct {
 	deltas *deltas
 	due    wait.Kick // of upkeep
 
-	changing turn.Mutex
-	holding  [16]turn.Mutex // by the id of a copy: held while its snapshots come and go
-	fences   atomic.Pointer[fences]
-	stored   atomic.Pointer[copies] // nobody changes what it points to
+	holding [16]turn.Mutex // by the id of a copy: held while its snapshots come and go
+	fences  atomic.Pointer[fences]
+	stored  atomic.Pointer[copies] // nobody changes what it points to
+
+	changing turn.Mutex // held over each proposal
 
 	mu       sync.Mutex
 	news     wait.News

@@ -2,6 +2,7 @@ package mirrors
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dfs/meta"
@@ -68,4 +69,11 @@ func (l *Leader) thin(ctx context.Context, c *mirrorpb.Copy) error {
 	}
 	p := c.Plan
 	return l.cfg.History.Thin(ctx, list, meta.Schedule{All: time.Duration(p.KeepAllNanos), Hourly: time.Duration(p.KeepHourlyNanos), Daily: time.Duration(p.KeepDailyNanos)})
+}
+
+// IsNewest reports whether a snapshot is that of a mirror's last whole round.
+func (l *Leader) IsNewest(snapshot uint64) bool {
+	return slices.ContainsFunc(l.all().sorted(), func(c *mirrorpb.Copy) bool {
+		return c.Kind == mirrorpb.Copy_MIRROR && c.State.Snapshot == snapshot && c.State.SnapshotName != ""
+	})
 }

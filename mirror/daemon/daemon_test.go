@@ -1,11 +1,14 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/client"
@@ -13,6 +16,7 @@ import (
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -60,6 +64,10 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		target.isReadOnly()
 		quota := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.top, BytesMax: new(int64(1 << 30))}
 		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, quota))
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}})
+			return err
+		}))
 		must(source.fs.MkdirAll(ctx, root, "/top/in/memory", 0o755))
 		check(source.edit("large", 5, "unsent"))
 		source.order(id, mirrorpb.ControlRequest_DEMOTE)
@@ -80,6 +88,14 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		}
 		if list := must(callAdmin(ctx, source.site, adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})).Quotas; len(list) > 0 {
 			t.Errorf("the old source still has %v", list)
+		}
+		for want, s := range []*testSite{source, target} {
+			check(s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				if list := must(metapb.NewObjectsClient(conn).Buckets(ctx, &metapb.RegistryPage{})).Buckets; len(list) != want {
+					t.Errorf("want %d buckets: %v", want, list)
+				}
+				return nil
+			}))
 		}
 		source.has(0, target.tree(0))
 	})
@@ -342,5 +358,28 @@ func TestFailbackKeepsWhatWasExcludedAndWarnsOfWhatItCannotKnow(t *testing.T) {
 			t.Errorf("note: %s", note)
 		}
 		source.has(0, want)
+	})
+}
+
+func TestPurgeDuringARoundCostsOneTry(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		source.write("secret", 4<<20)
+		target.follow(source, false, 100<<10)
+		last := target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn }).State.Snapshot
+		target.stop()
+		if _, err := callAdmin(ctx, target.site, adminpb.AdminClient.RemoveSnapshot, &adminpb.RemoveSnapshotRequest{Number: last}); err == nil {
+			t.Fatal("the last whole snapshot could be removed")
+		}
+		if _, err := callAdmin(ctx, target.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/small")}}); err == nil {
+			t.Fatal("a file of the last whole snapshot could be purged")
+		}
+		check(source.fs.Unlink(ctx, root, dfs.Ino(source.top), "secret"))
+		must(callAdmin(ctx, source.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/secret")}}))
+		target.start()
+		if s := target.await(id, "end", func(c *mirrorpb.Copy) bool { return c.State.Tried.Rounds == c.Orders.Rounds }).State; s.Error != "" {
+			t.Fatal(s.Error)
+		}
+		target.has(0, source.tree(0))
 	})
 }

@@ -62,6 +62,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 			return err
 		}
 	}
+	if c.PromoteTo != 0 {
+		encoded, _ = settings.BlockPublic(encoded)
+	}
 	w.copying.Store(newMeter("setting quotas"))
 	refused, err := settings.Apply(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), encoded)
 	if err != nil {
@@ -86,7 +89,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	}
 	followed := theirs.GetOrigin().GetCluster() == own.Origin.Cluster && theirs.GetOrigin().GetFolder() == c.Folder
 	if !followed && !r.accepted {
-		return errors.New("the source is no promoted mirror of this folder: promote it first, or run 'dfs mirror accept' to replace the folder's files all the same")
+		return errors.New("the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
 	}
 	for _, pattern := range r.Promoted.GetPlan().GetExclude() {
 		if !r.accepted && !slices.ContainsFunc(c.Plan.Exclude, func(own []byte) bool { return bytes.Equal(own, pattern) }) {
@@ -105,9 +108,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone", own.Path, name)
 	if followed {
 		s.Replaces = r.Promoted.Id
-		if err := settings.LiftQuotas(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings); err != nil {
-			return err
-		}
+	}
+	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings); err != nil {
+		return err
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size

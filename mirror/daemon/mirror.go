@@ -18,6 +18,8 @@ import (
 	"dfs/proto/mirrorpb"
 )
 
+var errAnew = errors.New("the round needs a new snapshot")
+
 // holdAtHome is for the snapshots of the mirror's own folder.
 func (w *worker) holdAtHome(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
 	req.Copy, req.Worker, req.Advanced = w.copy.Id, w.session, true
@@ -46,6 +48,10 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		return err
 	}
 	if identity := hash(d.Identity()); !bytes.Equal(s.Round.GetOf(), identity) {
+		if r.resumed && s.Round != nil { // nothing of it helps, and after a purge its snapshot lacks a file
+			s.Round = nil
+			return errAnew
+		}
 		if s.Torn && d.Based() { // by other records than these
 			if err := w.rollBack(ctx, proto.CloneOf(s)); err != nil {
 				return err

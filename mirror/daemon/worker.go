@@ -161,7 +161,7 @@ func (w *worker) untilDue(orders *mirrorpb.Orders) time.Duration {
 func (w *worker) try(ctx context.Context, orders *mirrorpb.Orders) {
 	defer w.copying.Store(nil)
 	err := w.round(ctx, orders)
-	if err == nil || ctx.Err() != nil {
+	if err == nil || errors.Is(err, errAnew) || ctx.Err() != nil { // it is still due then
 		return
 	}
 	w.state.Tried.Rounds, w.state.Tried.Accepts = orders.Rounds, orders.Accepts

@@ -35,9 +35,15 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tr
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	j.policies = true
+	j.policies = j.Settings || len(j.missing) > 0 || j.top.Size == 0 // old rules could publish newer files, or expire their history
 	if err := j.run(ctx, b); err != nil || j.DryRun {
 		return Restored{}, err
+	}
+	if !j.policies {
+		if j.Confirmed {
+			j.note("the target was not empty, so no storage policy, quota, schedule or bucket is restored: --settings does that")
+		}
+		return Restored{}, nil
 	}
 	return Restored{j.top.Ino, b.settings}, nil
 }

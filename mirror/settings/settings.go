@@ -30,6 +30,38 @@ var root = dfs.Cred{Checked: true}
 // Apply sets all that it can below the folder top, and may be repeated. refused has what the cluster does not take.
 // After a failure, such as a silent leader, a repetition may set more. It sets nothing outside top.
 func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
+	return change(ctx, admin, fs, top, encoded, false)
+}
+
+const blockAll = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>" +
+	"<BlockPublicPolicy>true</BlockPublicPolicy><RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>"
+
+// BlockPublic returns settings whose buckets block public access, and the names of these. It is for files of another moment or
+// place than the policies were written for.
+func BlockPublic(encoded []byte) (_ []byte, names []string) {
+	s := &mirrorpb.Settings{}
+	if proto.Unmarshal(encoded, s) != nil { // Apply says so
+		return encoded, nil
+	}
+	for _, x := range s.Buckets {
+		if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil {
+			proto.Merge(b, &metapb.Bucket{Settings: map[string][]byte{"block": []byte(blockAll)}})
+			names = append(names, b.Name)
+			x.Bucket, _ = proto.Marshal(b) // what was just decoded can be encoded
+		}
+	}
+	encoded, _ = proto.Marshal(s)
+	return encoded, names
+}
+
+// Lift removes settings, but for the schedule of top and the quotas of users. A former source must take what its successor has
+// allowed, and must not publish it by a bucket that is gone there.
+func Lift(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
+	refused, failure := change(ctx, admin, fs, top, encoded, true)
+	return errors.Join(append(refused, failure)...)
+}
+
+func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte, lift bool) (refused []error, failure error) {
 	s := &mirrorpb.Settings{}
 	if err := proto.Unmarshal(encoded, s); err != nil {
 		return []error{fmt.Errorf("the settings are damaged: %w", err)}, nil
@@ -48,28 +80,32 @@ func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top df
 			failure = err
 		}
 	}
-	for _, q := range s.Quotas {
-		set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
-			return setQuota(ctx, conn, folder, q)
-		})
-	}
 	for _, t := range s.Trash {
 		set("the trash", t.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
-			_, err := adminpb.NewAdminClient(conn).SetTrash(ctx, &adminpb.SetTrashRequest{Ino: folder, Rule: &adminpb.TrashRule{KeepSeconds: t.KeepSeconds, All: t.All}})
+			rule := &adminpb.TrashRule{KeepSeconds: t.KeepSeconds, All: t.All}
+			_, err := adminpb.NewAdminClient(conn).SetTrash(ctx, &adminpb.SetTrashRequest{Ino: folder, Rule: unless(lift, rule)})
 			return err
 		})
 	}
 	for _, x := range s.Schedules {
 		set("the schedule", x.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
 			schedule := &adminpb.Schedule{EveryNanos: x.EveryNanos, AllNanos: x.AllNanos, HourlyNanos: x.HourlyNanos, DailyNanos: x.DailyNanos}
-			_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: schedule})
+			_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: unless(lift, schedule), Inherit: lift && folder != uint64(top)})
 			return err
 		})
 	}
 	for _, h := range s.HistoryLimits {
 		set("the limit of history", h.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
-			_, err := adminpb.NewAdminClient(conn).LimitHistory(ctx, &adminpb.LimitHistoryRequest{Target: &adminpb.Target{Folder: folder}, Bytes: h.Bytes})
+			_, err := adminpb.NewAdminClient(conn).LimitHistory(ctx, &adminpb.LimitHistoryRequest{Target: &adminpb.Target{Folder: folder}, Bytes: unless(lift, h.Bytes)})
 			return err
+		})
+	}
+	for _, q := range s.Quotas { // last, since the end of a quota ends a border that nothing else needs
+		if lift && q.Kind == uint32(adminpb.Quota_FOLDER) {
+			q = &mirrorpb.Settings_Quota{Kind: q.Kind, Path: q.Path}
+		}
+		set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			return setQuota(ctx, conn, folder, q)
 		})
 	}
 	var home string
@@ -77,23 +113,18 @@ func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top df
 		home, failure = pathOf(ctx, fs, top)
 	}
 	for _, b := range s.Buckets {
-		set("the bucket", b.Path, func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error { return addBucket(ctx, conn, home, b) })
+		set("the bucket", unless(lift, b.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
+			return putBucket(ctx, conn, home, b, lift)
+		})
 	}
 	return refused, failure
 }
 
-// LiftQuotas removes the quotas of folders that some settings have. A former source must take what its successor has allowed.
-func LiftQuotas(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
-	had, none := &mirrorpb.Settings{}, &mirrorpb.Settings{}
-	err := proto.Unmarshal(encoded, had)
-	for _, q := range had.Quotas {
-		if q.Kind == uint32(adminpb.Quota_FOLDER) {
-			none.Quotas = append(none.Quotas, &mirrorpb.Settings_Quota{Kind: q.Kind, Path: q.Path})
-		}
+func unless[T any](lift bool, value T) (none T) {
+	if lift {
+		return none
 	}
-	encoded, encodeErr := proto.Marshal(none)
-	refused, failure := Apply(ctx, admin, fs, top, encoded)
-	return errors.Join(append(refused, err, encodeErr, failure)...)
+	return value
 }
 
 // find follows no symlink.
@@ -146,8 +177,8 @@ func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirr
 	return ctx.Err()
 }
 
-// addBucket also updates a bucket of that name on the same folder, as after a failback.
-func addBucket(ctx context.Context, conn *grpc.ClientConn, top string, x *mirrorpb.Settings_Bucket) error {
+// putBucket also updates a bucket of that name on the same folder.
+func putBucket(ctx context.Context, conn *grpc.ClientConn, top string, x *mirrorpb.Settings_Bucket, remove bool) error {
 	b, objects := &metapb.Bucket{}, metapb.NewObjectsClient(conn)
 	if proto.Unmarshal(x.Bucket, b) != nil || b.Owner == nil {
 		return dfs.EINVAL
@@ -168,7 +199,7 @@ func addBucket(ctx context.Context, conn *grpc.ClientConn, top string, x *mirror
 		}
 		from, more = page.Next, page.Next != 0
 	}
-	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b})
+	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: remove})
 	if err != nil {
 		return err
 	}

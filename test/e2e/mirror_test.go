@@ -45,7 +45,8 @@ END
 		dfs backup now site; dfs backup verify site; dfs status | grep '^backup  */site .* old'; test $(ls site/.dfs-snapshots | grep -c for-diff) = 0
 		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
 		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
-		touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
+		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
+		dfs quota list | grep "restored.*7.0 GiB"
 		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700
 		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
@@ -64,9 +65,9 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 	a.run(0, env+fillSite+`dfs auth require --masters $MA; dfs auth require --masters $MB; dfs auth token --masters $MA --role mirror --path /site --uses 1 -o name >token
 		dfs mirror add $MA $B/site --token-file token --every 5m; same site $B/site; cat $B/site/.dfs-snapshots/@latest/remove; `+
 		failsWith("touch $B/site/new", "Read-only")+failsWith("dd if=token of=$B/site/append conv=notrunc", "Read-only")+changeSite+`
-		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; echo unsent >site/unsent
+		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; dfs auth token --masters $MB --role mirror --path /site -o name >token; `+
+		failsWith("dfs mirror add $MB site --token-file token --rejoin", "promote it first")+`echo unsent >site/unsent
 		dfs mirror promote $B/site; sleep 1; cat $B/site/.dfs-snapshots/@latest/d/moved; echo new >$B/site/new
-		dfs auth token --masters $MB --role mirror --path /site --uses 1 -o name >token
 		dfs mirror add $MB site --token-file token --rejoin >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
 		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
 		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))

@@ -86,12 +86,16 @@ func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(tra
 	}
 	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
 	defer admin.Close()
-	refused, err := settings.Apply(ctx, admin, fs, done.Top, done.Settings)
+	encoded, buckets := settings.BlockPublic(done.Settings)
+	if len(buckets) > 0 {
+		tell(transfer.Event{Note: fmt.Sprintf("the buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block'", buckets)})
+	}
+	refused, err := settings.Apply(ctx, admin, fs, done.Top, encoded)
 	for _, why := range refused {
 		tell(transfer.Event{Lost: &transfer.Item{Text: why.Error()}})
 	}
 	if err != nil {
-		return fmt.Errorf("the files are restored, but not all quotas, schedules and buckets: run this again, as an admin: %w", err)
+		return fmt.Errorf("the files are restored, but not all quotas, schedules and buckets: run this again with --settings, as an admin: %w", err)
 	}
 	return nil
 }

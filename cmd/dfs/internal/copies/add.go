@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/auth"
@@ -176,7 +177,7 @@ func addBucket(req *mirrorpb.AddRequest, b command.Bucket) error {
 
 func (g *verbs) newAddMirror() *cobra.Command {
 	var tokenFile, from string
-	var rejoin bool
+	var rejoin, force bool
 	cmd := &cobra.Command{
 		Use:   "add [TOKEN@]MASTERS FOLDER",
 		Short: "Let a folder of this cluster follow one of another cluster",
@@ -209,6 +210,9 @@ The token comes from 'dfs auth token --role mirror --path FOLDER' at the source.
 			if err == nil && (isNew || source.Token != nil) {
 				req.Secrets, err = g.enroll(ctx, source)
 			}
+			if err == nil && isNew && rejoin && !force {
+				err = g.checkRejoin(ctx, source.Masters, req)
+			}
 			if err != nil {
 				return err
 			}
@@ -219,6 +223,7 @@ The token comes from 'dfs auth token --role mirror --path FOLDER' at the source.
 	f.StringVar(&tokenFile, "token-file", "", "a file with the token, which then stands in no command line")
 	f.StringVar(&from, "from", "/", "the source's folder, within that of the token")
 	f.BoolVar(&rejoin, "rejoin", false, "FOLDER was the source of that folder: keep its files in a snapshot, and follow")
+	f.BoolVar(&force, "force", false, "rejoin a source that was no mirror of FOLDER; 'dfs mirror accept' must follow")
 	f.String("keep-all", "6h", "keep the snapshot of each round so long, by default of 300 rounds at most")
 	f.String("keep-hourly", "2d", "keep one for each hour so long")
 	f.String("keep-daily", "30d", "keep one for each day so long")
@@ -259,6 +264,22 @@ func (g *verbs) enroll(ctx context.Context, source *rpc.Enroll) (s *mirrorpb.Sec
 		s.Certificate, err = auth.NewRing(keys).Encode()
 	}
 	return s, err
+}
+
+// checkRejoin asks the source first, since the folder may be in use, and is read-only from its definition on.
+func (g *verbs) checkRejoin(ctx context.Context, masters []string, req *mirrorpb.AddRequest) error {
+	ring, _ := auth.DecodeRing(req.Secrets.Certificate) // a source without certificates has given none
+	c := adminclient.New(adminclient.Config{Masters: masters, Keys: cmp.Or(ring, auth.NewRing()), Timeout: g.Timeout})
+	defer c.Close()
+	var reply *mirrorpb.HoldReply
+	err := c.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		reply, err = mirrorpb.NewMirrorsClient(conn).Hold(ctx, &mirrorpb.HoldRequest{Follows: true, Path: req.Plan.From, Look: true})
+		return err
+	})
+	if err == nil && reply.Promoted.GetState().GetOrigin().GetFolder() != req.Folder {
+		return cli.Refusedf("the source is no promoted mirror of this folder: promote it first, or add --force. Nothing was changed, but the token is used")
+	}
+	return err
 }
 
 // makeFolder makes a folder in one that exists. The first round gives it its owner and mode.

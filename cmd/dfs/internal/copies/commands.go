@@ -105,6 +105,7 @@ func prefer(list []*mirrorpb.Copy, test func(*mirrorpb.Copy) bool) []*mirrorpb.C
 func (g *verbs) newRemove() *cobra.Command {
 	var force bool
 	cmd := g.onCopies(&cobra.Command{Use: "remove", Short: "End the rounds for good; what they have copied stays"}, func(cmd *cobra.Command, list []*mirrorpb.Copy) error {
+		list = prefer(list, (*mirrorpb.Copy).NeedsWorker)
 		c := list[0]
 		if len(list) > 1 {
 			return cli.Usagef("%s has %d entries in 'dfs %s list -o wide': add the place or the id of one", c.Path, len(list), g.noun)

@@ -62,6 +62,9 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them.")
+	if req.Snapshot != 0 {
+		fmt.Fprintln(hints, "Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block'.")
+	}
 	if c.State.Note != "" {
 		return errors.New(c.State.Note)
 	}

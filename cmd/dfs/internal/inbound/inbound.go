@@ -77,7 +77,8 @@ with 1.
 	f.StringVar(&passwordFile, "password-file", "", "a file with the password of the repository (RESTIC_PASSWORD_FILE)")
 	f.StringVar(&at, "at", "", "take the last backup up to this time, such as 14:05 or monday")
 	f.StringVar(&o.job.ID, "id", "", "take the backup with this id, as 'restic snapshots' shows it")
-	f.StringVar(&of, "of", "", "the folder that was backed up, if the repository has several")
+	f.StringVar(&of, "of", "", "the folder that was backed up, if the repository has several; HOST:FOLDER for several clusters")
+	f.BoolVar(&o.job.Settings, "settings", false, "set the old policies, quotas, schedules and buckets also if TARGET is not empty")
 	f.StringVar(&only, "only", "", "restore only this folder of the backup, without quotas, schedules and buckets")
 	return cmd
 }
