@@ -138,7 +138,7 @@ var ErrShutOut = errors.New("the certificate of this server is revoked for good"
 
 // errRevoked ends a server whose certificate is revoked. The certificate names the id of the data folders, so no token helps.
 func (s *Server) errRevoked() error {
-	return fmt.Errorf("%w: run 'dfs servers remove %s'; if 'dfs check --lost' lists no file, start it with empty folders and a token of 'dfs auth token'", ErrShutOut, s.cfg.Name)
+	return fmt.Errorf("%w: run 'dfs servers remove %s'; if 'dfs check --lost --quick=false' lists no file, start it with empty folders and a token of 'dfs auth token'", ErrShutOut, s.cfg.Name)
 }
 
 // refusalsEvery is the time between log lines about refused calls, so that strangers cannot fill the log.

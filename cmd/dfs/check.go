@@ -18,6 +18,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
+	"dfs/internal/health"
 	"dfs/proto/adminpb"
 )
 
@@ -126,6 +127,9 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			}
 			if after != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), "this result leaves out what came before --after")
+			}
+			if lost && req.Quick && view.Whole {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: copies may still be missing, or damaged unnoticed; after a replacement, %s\n", health.KeepOldDisk)
 			}
 			if !view.Whole {
 				return &cli.ExitCode{Code: cli.ExitUnhealthy}

@@ -126,7 +126,7 @@ func newSetupDisk(g *global) *cobra.Command {
 	}
 	add := verb("add", "Give the chunk server of this machine another disk", "FOLDER is a new or empty folder on that disk. The server restarts in its turn.",
 		setup.AddDisk)
-	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy: data with one copy may be on it only.",
+	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy and 'dfs check --quick' succeeds: it may have the only whole copy.",
 		setup.ReplaceDisk)
 	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
 		func(ctx context.Context, dirs []string, dir string) ([]string, error) {

@@ -27,6 +27,10 @@ type Code struct {
 // NoLeader is the one code that no leader sends.
 const NoLeader = "NO_LEADER"
 
+// KeepOldDisk ends each advice to replace a disk. That no file is lost is not enough: only repair reads the other
+// copies, and it may find them damaged.
+const KeepOldDisk = "keep the old disk until 'dfs status' is healthy and 'dfs check --quick' succeeds"
+
 // Codes lists all codes. A test compares it with those that the leader sends.
 var Codes = []Code{
 	{
@@ -137,7 +141,7 @@ var Codes = []Code{
 	{
 		Name: "SERVER_COPIED", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "Two chunk servers run on copies of the same folders, and the leader uses one. Each may have data that the other lacks.",
-		Next:    "stop the copy, and keep its folders until 'dfs check --lost' lists nothing",
+		Next:    "stop the copy, and keep its folders until 'dfs check --quick --repair' succeeds",
 	},
 	{
 		Name: "SERVER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
@@ -147,12 +151,12 @@ var Codes = []Code{
 	{
 		Name: "DISK_HUNG", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.",
-		Next:    "read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine",
+		Next:    "read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine; " + KeepOldDisk,
 	},
 	{
 		Name: "DISK_UNREADABLE", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "A disk of a chunk server fails, or is not mounted. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).",
-		Next:    "read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again",
+		Next:    "read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again; " + KeepOldDisk,
 	},
 	{
 		Name: "SERVER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,

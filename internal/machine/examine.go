@@ -154,7 +154,7 @@ const filesLeast = 16384
 func (f *Findings) service(ctx context.Context, s Service) {
 	log := "read 'journalctl -u " + s.Unit + "'"
 	if !s.Runs(ctx) && s.property(ctx, "ExecMainStatus") == exitShutOut {
-		f.Add("services", health.Critical, log+"; if 'dfs check --lost' lists no file, empty its folders, and let it join again with a token", "the cluster has shut out %s of this machine", s.Unit)
+		f.Add("services", health.Critical, log+"; if 'dfs check --lost --quick=false' lists no file, empty its folders, and let it join again with a token", "the cluster has shut out %s of this machine", s.Unit)
 		return
 	}
 	if !s.Runs(ctx) {

@@ -66,7 +66,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	}
 	switch {
 	case s.group.Map().Revoked(req.Id): // a new certificate with this id would bring the old one back
-		return nil, status.Errorf(codes.PermissionDenied, "the %s with the id %v is revoked for good: remove it from the cluster; if 'dfs check --lost' lists no file, start it with empty folders and a token", role, dfs.NodeID(req.Id))
+		return nil, status.Errorf(codes.PermissionDenied, "the %s with the id %v is revoked for good: remove it from the cluster; if 'dfs check --lost --quick=false' lists no file, start it with empty folders and a token", role, dfs.NodeID(req.Id))
 	case req.Number != 0:
 		// A daemon that has lost its certificate keeps its id. While the daemon with that id runs, this is another program.
 		if err := s.itself(ctx, role, req.Id); status.Code(err) == codes.PermissionDenied {

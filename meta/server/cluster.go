@@ -130,7 +130,7 @@ func mayJoin(servers []dfs.Server, x *dfs.Server) error {
 	switch {
 	case owner != nil && owner.State == dfs.ServerGone:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s was removed from the cluster: 'dfs servers resume %s' takes it back with its data. "+
-			"Only if 'dfs check --lost' lists no file, you can also start it with empty folders", repair.FormerName(owner), repair.ResumeName(servers, owner))
+			"Only if 'dfs check --lost --quick=false' lists no file, you can also start it with empty folders", repair.FormerName(owner), repair.ResumeName(servers, owner))
 	case owner != nil && namesake != nil:
 		return status.Errorf(codes.AlreadyExists, "this folder belongs to %[1]s, and another chunk server is named %[2]s: if disks were swapped, swap them back, or start this one with --name %[1]s", owner.Name, x.Name)
 	case namesake != nil:

@@ -23,7 +23,7 @@ func (d *diagnosis) copiedServers() {
 		return
 	}
 	if c := l.copied.Load(); c != nil && time.Since(c.at) < copiedFor {
-		d.say("SERVER_COPIED", warning, "stop the dfs-chunk on the copied folders, and keep them until 'dfs check --lost' lists nothing",
+		d.say("SERVER_COPIED", warning, "stop the dfs-chunk on the copied folders, and keep them until 'dfs check --quick --repair' succeeds",
 			"chunk server %s runs twice: the one at %s serves, and the one at %s was refused", c.serving.Name, c.serving.Addr, c.refused)
 	}
 }

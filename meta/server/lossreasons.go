@@ -10,9 +10,6 @@ import (
 
 // This file has what the status says after a loss, a backup or a restore.
 
-// keepOldDisk ends each advice to replace a disk: a failing one may have last copies.
-const keepOldDisk = "keep the old disk until 'dfs check --lost' lists no file"
-
 // removedNamed is how many removed servers an advice names.
 const removedNamed = 10
 

@@ -280,7 +280,7 @@ func (d *diagnosis) servers() {
 	for _, x := range d.Servers {
 		switch {
 		case x.State == dfs.ServerDown.String() && d.s.mapNow().Revoked(x.Id):
-			d.say("SERVER_DOWN", warning, "dfs servers remove "+x.Name+"; if 'dfs check --lost' lists no file, its machine can join again with empty folders and a token",
+			d.say("SERVER_DOWN", warning, "dfs servers remove "+x.Name+"; if 'dfs check --lost --quick=false' lists no file, its machine can join again with empty folders and a token",
 				"chunk server %s at %s is revoked for good", x.Name, x.Addr)
 		case x.State == dfs.ServerDrain.String() && x.Groups > 0:
 			d.draining(l, x)
@@ -317,10 +317,10 @@ func (d *diagnosis) disks() {
 			continue
 		}
 		if x.DiskHung {
-			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or take its folder out of the settings, and then reboot that machine, because dfs-chunk cannot end while a disk hangs; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
+			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or take its folder out of the settings, and then reboot that machine, because dfs-chunk cannot end while a disk hangs; "+health.KeepOldDisk, "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
-			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted, and has it free inodes? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
+			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted, and has it free inodes? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+health.KeepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
 		}
 		if usual, slow := slower(d.Servers, x); slow && d.s.gossipNode().SlowFor(dfs.NodeID(x.Id)) >= slowFor {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
