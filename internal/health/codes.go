@@ -85,8 +85,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "METADATA_OLD", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
-		Meaning: "A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. Nothing is lost while the newest folders exist.",
-		Next:    "stop the masters, put their newest folders back, and start them; only if those are lost, run 'dfs master recover --renumber --dir DIR' on one stopped master",
+		Meaning: "A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. If programs have written on the older copies too, there are two histories, and only one can go on.",
+		Next:    "stop the masters, move their folders aside, put their newest folders back, and start them; only if those are lost or get this status too, run 'dfs master recover --renumber --dir DIR' on one stopped master",
 	},
 	{
 		Name: "DELETIONS_STOPPED", Severity: Warning, AlertAfter: 15 * time.Minute,
