@@ -20,6 +20,12 @@ func (s *Store) Read(p record.Piece, buf []byte) (record.Pages, error) {
 		return record.Pages{}, fmt.Errorf("fragment %d of chunk %s is not here: %w", p.Fragment, p.Chunk, dfs.ENOENT)
 	}
 	out, err := s.read(c, p, buf)
+	if err != nil && isEIO(verdict(err)) {
+		if other, ok := s.readSurplus(c, p, buf); ok {
+			s.stats.badReads.Add(1)
+			out, err = other, nil
+		}
+	}
 	if err == nil {
 		s.stats.readBytes.Add(uint64(len(out.Data)))
 		return out, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/chunk/record"
 )
 
 // A chunk has a surplus file if a data folder could not be read for a while: the fragment was restored
@@ -82,6 +83,30 @@ func (s *Store) serveSurplus(bad *fragment, end uint32, pace func(bytes int) err
 	s.files.forget(bad)
 	s.logger.Warn("fragment damaged; serving its other file", "damaged", bad.path(), "file", good.path())
 	return true
+}
+
+// readSurplus reads a piece that is damaged in the served file from another one. Each file may be damaged elsewhere, so
+// that none can take the place of the others.
+func (s *Store) readSurplus(bad *fragment, p record.Piece, buf []byte) (record.Pages, bool) {
+	s.mu.RLock()
+	extra := s.surplus[bad.id]
+	s.mu.RUnlock()
+	for _, x := range extra {
+		same := x.session == bad.session && (x.fragment == bad.fragment || bad.id.Layout().Data() == 1)
+		if !same || x.damaged || p.Record >= x.info().End || x.volume.answers() != nil {
+			continue
+		}
+		file, err := x.openByName()
+		if err != nil {
+			continue
+		}
+		p.Fragment = x.fragment
+		out, err := record.Read(file, new(record.Cache), p, buf)
+		if _ = file.Close(); err == nil { // it was only read
+			return out, true
+		}
+	}
+	return record.Pages{}, false
 }
 
 // removeSurplus removes the files of a chunk other than that of c.
