@@ -41,6 +41,7 @@ type repairs struct {
 	kick      wait.Kick
 	pace      throttle
 	exchanges exchanges
+	damage    knownDamage
 
 	mu       sync.Mutex
 	restored []dfs.ChunkID // restored, and not reported yet
@@ -67,8 +68,11 @@ func (s *Server) repair(ctx context.Context) {
 		if m := s.Map(); m != nil {
 			// Such a jump of the epoch means that the masters were restored from a backup
 			// (meta.Restored). Their idea of what is here may be out of date.
-			audited = audited && (epoch == 0 || m.Epoch < epoch+dfs.RestoreJump/2)
-			epoch = m.Epoch
+			restored := epoch != 0 && m.Epoch >= epoch+dfs.RestoreJump/2
+			audited, epoch = audited && !restored, m.Epoch
+			for _, id := range s.repairs.damage.due(m, restored, s.cfg.Now()) {
+				s.suspect(id)
+			}
 		}
 		if !audited {
 			if audited = s.audit(ctx); !audited {
@@ -290,6 +294,7 @@ func (m *repairs) erase(id dfs.ChunkID, remove func(dfs.ChunkID) error) error {
 		return nil
 	}
 	err := remove(id)
+	m.damage.forget(id)
 	m.mu.Lock()
 	m.erased = 0
 	m.mu.Unlock()
@@ -341,15 +346,16 @@ func (s *Server) restore(ctx context.Context, r *metapb.RepairsReply_Repair, pro
 	pace := func(dir string, n int) error { progress(); return s.paceRepair(ctx, dir, n, endangered(r)) }
 	if !s.lacks(f) {
 		info, _ := s.store.Peek(id)
-		if err := s.store.Verify(id, f.End, func(n int) error { return pace(info.Dir, n) }); err == nil {
-			return nil
-		} else if ctx.Err() != nil || errors.Is(err, chunk.ErrHung) {
+		err := s.store.Verify(id, f.End, func(n int) error { return pace(info.Dir, n) })
+		s.repairs.damage.note(id, err, true)
+		if err == nil || ctx.Err() != nil || errors.Is(err, chunk.ErrHung) {
 			return err
 		}
 	}
 	if err := s.rebuild(ctx, r, pace); err != nil {
 		return err
 	}
+	s.repairs.damage.forget(id)
 	s.logger.Info("fragment restored", "chunk", id, "fragment", f.Fragment, "bytes", f.End)
 	return nil
 }
@@ -450,6 +456,7 @@ func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, pace func(byte
 		}
 		return s.store.Verify(id, f.End, func(n int) error { progress(); return pace(n) })
 	})
+	s.repairs.damage.note(id, err, true)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, chunk.ErrHung) { // if the disk hangs for long, update restores all that it has
 		s.logger.Error("fragment damaged; restoring it from other servers", "chunk", id, "err", err)
 		s.repairs.noteMissing(id)

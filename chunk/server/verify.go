@@ -30,6 +30,7 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 	for _, f := range req.Fragments {
 		id := dfs.ChunkID(f.Chunk)
 		var err error
+		known := s.repairs.damage.has(id)
 		switch info, ok := s.store.Stat(id); {
 		case !ok:
 			err = fmt.Errorf("it is not here: %w", dfs.ENOENT)
@@ -39,6 +40,8 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 			err = fmt.Errorf("no fragment ends at %d: %w", f.End, dfs.EINVAL)
 		case s.lacks(&metapb.Fragment{Chunk: f.Chunk, Fragment: f.Fragment, End: f.End}):
 			err = fmt.Errorf("the fragment has %d of %d bytes, damaged: %v: %w", cmp.Or(info.CutAt, info.End), f.End, info.Damaged, dfs.EIO)
+		case req.Quick && known: // not paced, because the caller expects a quick answer
+			err = s.store.Verify(id, f.End, func(int) error { return ctx.Err() })
 		case req.Quick:
 			err = s.store.Look(id, f.End)
 		default:
@@ -60,6 +63,9 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		}
 		if err != nil && s.store.Away(id) {
 			err = fmt.Errorf("its disk fails or does not answer: %w", dfs.ENODEV)
+		}
+		if err != nil || known {
+			s.repairs.damage.note(id, err, req.Repair)
 		}
 		errno, text := verdict(err)
 		if err := out.Send(&chunkpb.VerifyReply{Chunk: f.Chunk, Errno: errno, Error: text, Holes: holes}); err != nil {

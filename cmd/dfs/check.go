@@ -67,9 +67,10 @@ func newCheck(g *global) *cobra.Command {
 checksums. The masters check that the metadata agrees with itself, and that all stored
 data belongs to a file. With PATH, checks only that file or folder.
 
-Changes nothing without --repair. With it, the servers restore damaged copies from whole
-ones, and the command waits for that. Only then does 'dfs status' know of the damage, and
-show data that has no whole copy left.
+With --repair, the servers restore damaged copies from whole
+ones, and the command waits for that. Without it, a server remembers the damage until it
+restarts. It tells later checks, also quick ones. 'dfs status' and repair learn of it
+only when another server of that data is down or about to leave.
 
 A finding of the kind "lost" lists files that cannot be read, also in snapshots and the trash.
 --lost shows only these, with all their paths. It is quick, unless you add --quick=false.

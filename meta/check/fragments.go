@@ -43,7 +43,7 @@ func wanted(m *dfs.ClusterMap, rec *meta.Chunk) (there []target, missing []broke
 		case !repair.Serves(m, id):
 			missing = append(missing, broken{t, dfs.ENODEV, "its server is down"})
 		case rec.Present>>i&1 == 0:
-			missing = append(missing, broken{t, dfs.ENOENT, "it was lost there, or never written, and is not restored yet"})
+			missing = append(missing, broken{t, dfs.ENOENT, "it was damaged or lost there, or never written, and is not restored yet"})
 		default:
 			there = append(there, t)
 		}

@@ -1,0 +1,71 @@
+package server
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"dfs"
+	"dfs/chunk"
+)
+
+// knownDamageMax bounds knownDamage. A disk with more has failed as a whole.
+const knownDamageMax = 1 << 16
+
+// knownDamage has the fragments that failed their last verification. The masters may take them for whole: a check
+// without repair reports nothing, and a restore of the metadata forgets reports. An entry only causes another
+// verification, so a stale one accuses no fragment.
+type knownDamage struct {
+	mu       sync.Mutex
+	reported map[dfs.ChunkID]bool // +checklocks:mu
+}
+
+// note keeps the result of a verification. reported says that the leader hears of a failure.
+func (k *knownDamage) note(id dfs.ChunkID, err error, reported bool) {
+	if err == nil {
+		k.forget(id)
+		return
+	}
+	if errors.Is(err, chunk.ErrHung) || !errors.Is(err, dfs.EIO) && !errors.Is(err, dfs.ENOENT) {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.reported == nil {
+		k.reported = map[dfs.ChunkID]bool{}
+	}
+	if _, known := k.reported[id]; known || len(k.reported) < knownDamageMax {
+		k.reported[id] = reported
+	}
+}
+
+func (k *knownDamage) forget(id dfs.ChunkID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.reported, id)
+}
+
+func (k *knownDamage) has(id dfs.ChunkID) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, known := k.reported[id]
+	return known
+}
+
+// due returns the chunks that the leader has to hear of now: after a restore all, and else those whose group lacks a
+// server or soon will. The leader would count on their fragments when it lets that server go.
+func (k *knownDamage) due(m *dfs.ClusterMap, restored bool, now time.Time) (ids []dfs.ChunkID) {
+	away := func(id dfs.NodeID) bool {
+		x := m.Server(id)
+		return x == nil || x.State != dfs.ServerUp || x.Until > now.Unix()
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for id, reported := range k.reported {
+		if restored || !reported && m.Buckets > 0 && slices.ContainsFunc(m.Home[id.PG(m.Buckets)], away) {
+			k.reported[id], ids = true, append(ids, id)
+		}
+	}
+	return ids
+}
