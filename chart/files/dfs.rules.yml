@@ -88,8 +88,8 @@ groups:
         for: 60s
         labels: {}
         annotations:
-          description: 'A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. Nothing is lost while the newest folders exist.'
-          next: stop the masters, put their newest folders back, and start them; only if those are lost, run 'dfs master recover --renumber --dir DIR' on one stopped master
+          description: 'A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. If programs have written on the older copies too, there are two histories, and only one can go on.'
+          next: stop the masters, move their folders aside, put their newest folders back, and start them; only if those are lost or get this status too, run 'dfs master recover --renumber --dir DIR' on one stopped master
           summary: 'A chunk server knows changes that the masters lack: they run on older copies of their folders'
       - alert: DfsDeletionsStopped
         expr: (max by (job, code, severity) (dfs_health_reasons{code="DELETIONS_STOPPED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DELETIONS_STOPPED"}[1m]))) > 0
@@ -177,7 +177,7 @@ groups:
         labels: {}
         annotations:
           description: Two chunk servers run on copies of the same folders, and the leader uses one. Each may have data that the other lacks.
-          next: stop the copy, and keep its folders until 'dfs check --lost' lists nothing
+          next: stop the copy, and keep its folders until 'dfs check --quick --repair' succeeds
           summary: Two chunk servers run on copies of the same folders, and the leader uses one
       - alert: DfsServerSlow
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_SLOW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_SLOW"}[1m]))) > 0
@@ -193,7 +193,7 @@ groups:
         labels: {}
         annotations:
           description: A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.
-          next: read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine
+          next: read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine; keep the old disk until 'dfs status' is healthy and 'dfs check --quick' succeeds
           summary: A disk of a master or a chunk server does not answer
       - alert: DfsDiskUnreadable
         expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_UNREADABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_UNREADABLE"}[1m]))) > 0
@@ -201,7 +201,7 @@ groups:
         labels: {}
         annotations:
           description: 'A disk of a chunk server fails, or is not mounted. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).'
-          next: read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again
+          next: read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again; keep the old disk until 'dfs status' is healthy and 'dfs check --quick' succeeds
           summary: A disk of a chunk server fails, or is not mounted
       - alert: DfsServerFull
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_FULL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_FULL"}[1m]))) > 0
