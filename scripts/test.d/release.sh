@@ -2,7 +2,7 @@
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
 long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts,faults,hour})
-release_parts=("${long_parts[@]}" fuzz upgrade-test package-test kubernetes-test guest guest-debian)
+release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
 faults='TestPartitions|TestKillsOfEveryDaemonInTurn|TestDamagedFilesAreRepaired|TestPowerCuts|TestUsersReadWhatTheModelAllows'
@@ -83,6 +83,8 @@ part_fuzz() {
 }
 
 part_upgrade_test() { phase "upgrade from the last release" scripts/upgrade-test; }
+
+part_backup_test() { phase "backups of a deleted cluster" scripts/backup-test; }
 
 part_package_test() { phase "packages" scripts/package-test; }
 
