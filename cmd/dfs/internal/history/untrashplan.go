@@ -48,6 +48,7 @@ type untrashing struct {
 	back       []*removed             // what comes back, each after its folder
 
 	stay             []string              // missing names that were not asked for, without those below them
+	earlier          bool                  // the trash has earlier folders with the path of the named one, or above it
 	skipped          map[string]bool       // paths of temporary files
 	left             map[obstacle][]string // what was asked for, and cannot come back
 	gaps             trashGaps
@@ -229,6 +230,8 @@ func (u *untrashing) findNamed(ctx context.Context) error {
 	}
 	e.asked = true
 	if u.take(e); !u.wide() {
+		// A folder of S3 goes with its last key, and comes with the next.
+		u.earlier = slices.ContainsFunc(u.queue, func(x *removed) bool { return x.isDir() && (e.isDir() || x.path == e.path) })
 		u.queue, u.removal = nil, []*removed{e}
 		// A job above the folder has only older versions.
 		u.gaps.removing = slices.DeleteFunc(u.gaps.removing, func(tree string) bool { return e.home && filepath.Dir(tree) != u.folder })

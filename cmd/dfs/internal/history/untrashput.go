@@ -113,6 +113,8 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 			}
 			if errno := cmp.Or(dfs.Errno(reply.Errno), dfs.EACCES); !e.returned && errno == dfs.EACCES {
 				u.leave(denied, e.path)
+			} else if !e.returned && errno == dfs.EXDEV {
+				u.leave(elsewhere, u.where(e))
 			} else if !e.returned {
 				u.leave(obstacle("stayed in the trash: %v: "+errno.Error()), e.path)
 			}
