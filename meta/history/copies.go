@@ -15,6 +15,13 @@ import (
 
 // This file has what backups and mirrors need of snapshots.
 
+// Copies is the backups and mirrors of a term.
+type Copies interface {
+	Having(path string) []string   // names those that may have what is at a path
+	IsNewest(snapshot uint64) bool // it is the last whole state of a mirror
+	Fenced(path string) string     // a read-only folder that overlaps a path; empty: none
+}
+
 // MakeArea makes a folder an area that no hard link leaves.
 func (k *Keeper) MakeArea(ctx context.Context, folder dfs.Ino) error {
 	return k.awaitOwnArea(ctx, folder)

@@ -31,8 +31,7 @@ type Config struct {
 	Open      func() bool                        // the cluster lets in programs without a certificate
 	Lacking   func() uint64                      // bytes that the full disks of the masters need
 	HoldSteps func(context.Context) (end func()) // keeps files from being cut in steps
-	CopiesOf  func(path string) []string         // names the backups and mirrors that may have a path
-	Newest    func(snapshot uint64) bool         // it is the last whole state of a mirror
+	Copies    func() Copies
 	// Change carries out changes of names and attributes. Force does so whatever the quotas say.
 	Change, Force func(context.Context, dfs.Cred, []meta.Op) ([]meta.Reply, error)
 }

@@ -77,14 +77,14 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 		return nil, nil, duty.RefusedFor(err)
 	}
 	for number := range copies.Snapshots {
-		if k.cfg.Newest(number) {
+		if k.cfg.Copies().IsNewest(number) {
 			return nil, nil, status.Error(codes.FailedPrecondition, "a mirror needs this file to undo half a round: remove it at the source, or replace it by a new file, and run 'dfs mirror now' first")
 		}
 	}
 	if len(copies.Earlier) > 0 {
 		notes = append(notes, earlierText(copies.Earlier))
 	}
-	if others := k.cfg.CopiesOf(place.Path()); len(others) > 0 {
+	if others := k.cfg.Copies().Having(place.Path()); len(others) > 0 {
 		notes = append(notes, "a purge does not reach "+strings.Join(others, ", nor "))
 	}
 	if !req.DryRun {

@@ -156,6 +156,9 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 			plan.addReader("%s, whom the folders above admit today", plan.Reader)
 		}
 		refusal, err = k.spareTenants(v, &plan)
+		if at := k.cfg.Copies().Fenced(place.Path()); at != "" {
+			refusal = status.Errorf(codes.FailedPrecondition, "%q is read-only for a mirror. Nothing was changed: restore the folders beside it, or see 'dfs mirror promote'", at)
+		}
 		return cmp.Or(err, plan.addS3Readers(v, snapshot, place))
 	})
 	if plan.Only != "" {

@@ -149,7 +149,7 @@ func (k *Keeper) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshot
 	if err := k.spareRestore(req.Number); err != nil {
 		return nil, err
 	}
-	if k.cfg.Newest(req.Number) {
+	if k.cfg.Copies().IsNewest(req.Number) {
 		return nil, status.Error(codes.FailedPrecondition, "a mirror needs this snapshot to undo half a round: wait for a newer one, or end the mirror")
 	}
 	return &adminpb.RemoveSnapshotReply{}, k.Remove(ctx, req.Number)
@@ -175,7 +175,7 @@ func (k *Keeper) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshot
 		err = dfs.EPERM
 	case req.Remove && old.Name != asked:
 		err = dfs.ENOTDIR
-	case req.Remove && (old.Held || k.cfg.Newest(old.Number) || k.restoreFrom(old.Number) != ""):
+	case req.Remove && (old.Held || k.cfg.Copies().IsNewest(old.Number) || k.restoreFrom(old.Number) != ""):
 		err = dfs.EBUSY
 	case req.Remove:
 		err = k.Remove(ctx, old.Number)

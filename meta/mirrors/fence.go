@@ -162,3 +162,13 @@ func (l *Leader) closeFence(ctx context.Context, id uint64) (*mirrorpb.Copy, err
 		})
 	})
 }
+
+// Fenced returns the path of a fenced folder at, above or below a path; empty if there is none.
+func (l *Leader) Fenced(path string) string {
+	for _, c := range l.all().sorted() {
+		if at := string(c.Path); c.Fence != mirrorpb.Copy_OPEN && (contains(at, path) || contains(path, at)) {
+			return at
+		}
+	}
+	return ""
+}

@@ -17,6 +17,7 @@ import (
 	"dfs/internal/exclude"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 	"dfs/rpc"
@@ -145,13 +146,29 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
 	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
 	out.Created = snapshotOf(c, made)
+	return out, cmp.Or(err, l.refuseTorn(ctx, c, f, made.Number))
+}
+
+// refuseTorn fails if a snapshot for a copy may have half a round of a mirror.
+func (l *Leader) refuseTorn(ctx context.Context, c *mirrorpb.Copy, f folder, snapshot uint64) error {
 	for _, m := range l.all() {
-		if err == nil && m.Kind == mirrorpb.Copy_MIRROR && m.Id != c.Id && contains(string(m.Path), f.path) && (m.State.Torn || m.State.Snapshot > made.Number) {
-			err = refusef("the folder is a mirror itself, and in the middle of a round")
+		if m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id || !m.State.Torn && m.State.Snapshot < snapshot {
+			continue
+		}
+		at, _ := l.folder(ctx, m.Folder)
+		at.path = cmp.Or(at.path, string(m.Path))
+		below, inside := object.Below(f.path, at.path)
+		for p := path.Join("/", below); inside && p != "/"; p = path.Dir(p) {
+			inside = !exclude.Matches(c.Plan.Exclude, p)
+		}
+		if inside || contains(at.path, f.path) {
+			return refusef("the mirror %q is in the middle of a round: wait for its end, or --exclude it", at.path)
 		}
 	}
-	return out, err
+	return nil
 }
+
+func isClosed(f meta.Version) bool { return f.Mode&0o011 != 0o011 }
 
 func snapshotOf(c *mirrorpb.Copy, s meta.Snapshot) *mirrorpb.Snapshot {
 	final := c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Number > c.FencedAfter
@@ -173,6 +190,12 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if req.Settings {
 			out.Settings, err = settingsOf(v, f.Ino, f.path, ctx.Err)
+		}
+		top, topErr := v.Latest(f.Ino)
+		if err = cmp.Or(err, topErr); top.Inode != nil && err == nil {
+			var above []meta.Version
+			above, err = top.Ancestors(dfs.RootIno, v.Latest)
+			out.Closed, out.ClosedAbove = isClosed(top), slices.ContainsFunc(above, isClosed)
 		}
 		for _, number := range req.Keep {
 			s, missing := v.Snapshot(number)

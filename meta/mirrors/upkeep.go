@@ -26,10 +26,26 @@ func (l *Leader) upkeep() {
 				cancel()
 				l.term.Log("cannot make the folder of a mirror read-only", err)
 			}
+			l.term.Log("cannot note the new path of a mirror", l.followPath(ctx, c))
 			l.term.Log("cannot remove the snapshots of a late copy", l.expire(ctx, c))
 			l.term.Log("cannot remove an old snapshot of a mirror", l.thin(ctx, c))
 		}
 	}
+}
+
+// followPath follows a folder above a mirror that has moved. The rounds of other copies do that themselves.
+func (l *Leader) followPath(ctx context.Context, c *mirrorpb.Copy) error {
+	if c.Kind != mirrorpb.Copy_MIRROR {
+		return nil
+	}
+	f, err := l.folder(ctx, c.Folder)
+	if err == nil && string(f.shortPath()) != string(c.Path) {
+		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {
+			c.Path = f.shortPath()
+			return nil
+		})
+	}
+	return err
 }
 
 // expire takes its snapshots from a copy that is late, if space is short or a week has passed. Its next round reads everything.

@@ -34,8 +34,7 @@ func (l *leadership) addParts() {
 	})
 	l.quotas = quota.New(l.duties, l.areas, l.claim, l.s.errands.Counter)
 	l.history = history.New(l.duties, history.Config{
-		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper, CopiesOf: func(path string) []string { return l.mirrors.Having(path) },
-		Newest: func(snapshot uint64) bool { return l.mirrors.IsNewest(snapshot) },
+		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper, Copies: func() history.Copies { return l.mirrors },
 		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,
 	})
 	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})

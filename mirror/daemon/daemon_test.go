@@ -383,3 +383,30 @@ func TestPurgeDuringARoundCostsOneTry(t *testing.T) {
 		target.has(0, source.tree(0))
 	})
 }
+
+func TestMirrorIsNeitherOpenedNorCopiedTornNorRestored(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		ctx := t.Context()
+		source.write("large", 1<<20)
+		must(source.fs.SetAttr(ctx, root, dfs.RootIno, client.SetAttr{Mode: new(uint32(0o700))}))
+		check(source.fs.Sync(ctx))
+		id := target.follow(source, false, 20<<10)
+		target.fails(id, "open to all users")
+		target.order(id, mirrorpb.ControlRequest_ACCEPT)
+		target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
+		all := &mirrorpb.HoldRequest{Copy: 8, Follows: true, Create: 1}
+		if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Hold, all); err == nil {
+			t.Error("a copy of the parent has got half a round")
+		}
+		all.Exclude = [][]byte{[]byte("/top")}
+		plan := &adminpb.DiffRequest{Plan: true, Target: &adminpb.Target{}, From: must(call(ctx, target.site, mirrorpb.MirrorsClient.Hold, all)).Created.Number}
+		err := target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := must(adminpb.NewAdminClient(conn).Diff(ctx, plan)).Recv()
+			return err
+		})
+		if err == nil || !strings.Contains(err.Error(), "read-only for a mirror") {
+			t.Errorf("a restore of the parent: %v", err)
+		}
+	})
+}

@@ -31,11 +31,25 @@ func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) 
 	return slices.Contains(reply.GetKept(), number), err
 }
 
+// checkTarget comes before the first round.
+func (w *worker) checkTarget(ctx context.Context, r *round) error {
+	top, err := w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder))
+	own, ownErr := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Look: true})
+	switch err = cmp.Or(err, ownErr); {
+	case err != nil:
+	case top.Size > 0: // a mount has written back after the leader found the folder empty
+		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
+	case !r.accepted && !r.Closed && !own.ClosedAbove && (r.ClosedAbove || own.Closed):
+		err = errors.New("the folder gets the mode of its source, and would be open to all users here: close a folder above it, or run 'dfs mirror accept'")
+	}
+	return err
+}
+
 func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	s := w.state
-	if s.Snapshot == 0 && !s.Torn { // a mount may have written back after the leader found the folder empty
-		if top, err := w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder)); err != nil || top.Size > 0 {
-			return cmp.Or(err, errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one"))
+	if s.Snapshot == 0 && !s.Torn {
+		if err := w.checkTarget(ctx, r); err != nil {
+			return err
 		}
 	}
 	if exists, err := w.existsAtHome(ctx, s.Snapshot); err != nil {
@@ -74,7 +88,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
 	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
 	if errors.Is(err, dfs.EDQUOT) || errors.Is(err, dfs.EXDEV) {
-		err = fmt.Errorf("%w: a quota or a subvolume of this cluster is in the way; see 'dfs quota list'", err)
+		err = fmt.Errorf("%w: a quota or a subvolume within the mirror is in the way: remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
 	}
 	r.grown = done.Written.Bytes - r.lost
 	return err

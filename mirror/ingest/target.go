@@ -43,6 +43,8 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
 			owner, mode = root, 0o700
 			j.note("created the folder %q above the target, for root only", j.missing[0])
+		} else if len(j.Only) > 0 { // nor whom the folders above it in the backup did
+			mode = 0o700
 		}
 		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], mode); err != nil {
 			return nil, fmt.Errorf("create the target: %w", err)

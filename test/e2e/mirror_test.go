@@ -47,7 +47,7 @@ END
 		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
 		dfs quota list | grep "restored.*7.0 GiB"
-		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700
+		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
 		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),

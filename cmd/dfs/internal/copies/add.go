@@ -284,9 +284,14 @@ func (g *verbs) checkRejoin(ctx context.Context, masters []string, req *mirrorpb
 
 // makeFolder makes a folder in one that exists. The first round gives it its owner and mode.
 func (g *verbs) makeFolder(ctx context.Context, at string) (uint64, error) {
-	const mode = 0o700
+	const mode = 0o755
 	if at = path.Clean(at); !g.fromRoot {
-		if _, err := command.OnMount(ctx, g.Env, path.Dir(at), func() (bool, error) { return true, os.Mkdir(at, mode) }); err != nil {
+		if _, err := command.OnMount(ctx, g.Env, path.Dir(at), func() (bool, error) {
+			if err := os.Mkdir(at, mode); err != nil {
+				return false, err
+			}
+			return true, os.Chmod(at, mode) // the umask is no wish to keep the mirror private
+		}); err != nil {
 			return 0, err
 		}
 		return g.folder(ctx, at)
