@@ -410,3 +410,17 @@ func TestMirrorIsNeitherOpenedNorCopiedTornNorRestored(t *testing.T) {
 		}
 	})
 }
+
+func TestTargetThatARoundHasFilledCanBePromoted(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		want, disk := source.tree(0), target.c.Disk("chunk-1")
+		source.write("large", 8<<20)
+		target.follow(source, false, 512<<10)
+		target.await(id, "progress", func(c *mirrorpb.Copy) bool { return c.State.Round.GetOff() > 0 })
+		total, free, _ := disk.Usage("/")
+		disk.SetCapacity(total - free + 256<<10)
+		target.await(id, "failure", func(c *mirrorpb.Copy) bool { return strings.Contains(c.State.Error, "no space") })
+		target.promote(id)
+		target.has(0, want)
+	})
+}

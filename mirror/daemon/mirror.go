@@ -132,7 +132,7 @@ func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
 	for _, from := range []uint64{torn.Created.Number, 0} {
 		var d *snapshot.Delta
 		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, w.untouched()); err == nil {
-			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{})
+			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{Shares: d.Top()})
 		}
 		if !errors.Is(err, tree.ErrBase) {
 			break

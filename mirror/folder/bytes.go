@@ -99,7 +99,7 @@ func (p *patch) apply(ctx context.Context) error {
 		}
 	}
 	for _, data := range p.r.Data {
-		for off := max(data.Off, from); off < data.End; {
+		for off := p.share(ctx, max(data.Off, from), data.End); off < data.End; {
 			n := min(data.End-off, BlockBytes-off%BlockBytes)
 			err := p.copy(ctx, off, int(n))
 			if off += n; err == nil && !p.dry && off < p.r.Size {
@@ -114,6 +114,27 @@ func (p *patch) apply(ctx context.Context) error {
 		return p.truncate(ctx)
 	}
 	return nil
+}
+
+// share takes a range from Options.Shares as far as it can, and returns where the rest begins. A copy of that meets any true fault.
+func (p *patch) share(ctx context.Context, off, end int64) int64 {
+	if p.w.Shares == 0 || p.dry {
+		return off
+	}
+	old, err := p.w.fs.Open(ctx, root, dfs.Ino(p.r.ID).In(p.w.Shares.Slot()), uint32(os.O_RDONLY))
+	if err != nil {
+		return off
+	}
+	defer old.Release()
+	for off < end {
+		n, err := old.CopyRange(ctx, off, p.f, off, end-off)
+		if err != nil || n == 0 {
+			break
+		}
+		off += n
+		p.size, p.changed = max(p.size, off), true
+	}
+	return off
 }
 
 // without returns the parts of some ranges that others do not cover.

@@ -29,6 +29,7 @@ import (
 type Options struct {
 	Base     dfs.Ino // the top in the snapshot that InBase refers to; 0: there is none
 	Policies bool    // set the storage policies of folders
+	Shares   dfs.Ino // the records are of the snapshot of this inode, whose bytes need no space again; 0: of another place
 
 	// These count only if the top is not InBase.
 	Delete  bool                   // remove the names that no record mentions
