@@ -179,7 +179,7 @@ func snapshotOf(c *mirrorpb.Copy, s meta.Snapshot) *mirrorpb.Snapshot {
 func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
 	out := &mirrorpb.HoldReply{Origin: &mirrorpb.Origin{Cluster: uint64(l.group.Cluster()), Folder: c.Folder}, Path: []byte(f.path)}
 	_, _ = fmt.Sscan(l.group.Map().Settings[meta.KeptBelowSetting], &out.Origin.Restores) // only a restore sets it
-	if c.Fence == mirrorpb.Copy_CLOSED {
+	if out.Authority = l.group.Map().Security().Newest(); c.Fence == mirrorpb.Copy_CLOSED {
 		out.DemotedAt = c.FencedAfter + 1
 	}
 	for _, p := range l.all() {

@@ -11,11 +11,13 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/auth"
 	"dfs/client"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
@@ -422,5 +424,21 @@ func TestTargetThatARoundHasFilledCanBePromoted(t *testing.T) {
 		target.await(id, "failure", func(c *mirrorpb.Copy) bool { return strings.Contains(c.State.Error, "no space") })
 		target.promote(id)
 		target.has(0, want)
+	})
+}
+
+func TestIdleMirrorFollowsANewAuthorityOfItsSource(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		old := source.client.Keys.All()[0].AuthorityID()
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := authpb.NewAuthClient(conn).Enable(ctx, &authpb.EnableRequest{Replaces: old})
+			return err
+		}))
+		time.Sleep(10 * time.Second)
+		target.stop()
+		claim := must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Claim, &mirrorpb.ClaimRequest{Copy: id, Session: 1 << 40}))
+		if keys := must(auth.DecodeRing(claim.Secrets.Certificate)); !keys.Trusts(source.fs.ClusterMap().Security().Newest()) || len(keys.All()) != 2 {
+			t.Error("the target has stored no new certificate")
+		}
 	})
 }

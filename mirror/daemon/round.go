@@ -18,6 +18,7 @@ import (
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
+	"dfs/rpc"
 )
 
 const (
@@ -72,6 +73,14 @@ func (w *worker) look(ctx context.Context, settings bool) (*mirrorpb.HoldReply, 
 	if err == nil && reply.Origin == nil {
 		err = errors.New("the source does not say who it is")
 	}
+	if keys := w.source.admin.Keys(); err == nil && len(keys.All()) > 0 && !keys.Trusts(reply.Authority) {
+		if renewed, _ := w.source.admin.Renew(ctx); renewed { // else the next look tries again
+			err = w.save(ctx)
+		}
+	}
+	if w.isMirror() && (rpc.IsWrongCluster(err) || rpc.IsRevoked(err)) { // their advice is for mounts
+		err = errors.New("the source has another CA by now, or refuses the mirror's certificate: run 'dfs mirror add' again with a new token")
+	}
 	return reply, err
 }
 
@@ -91,9 +100,6 @@ func (w *worker) round(ctx context.Context, orders *mirrorpb.Orders) error {
 	write := w.writeBackup
 	if w.isMirror() {
 		write = w.writeMirror
-		brief, cancel := context.WithTimeout(ctx, lookEvery)
-		_, _ = w.source.admin.Renew(brief) // if the old certificate works no more, the next call says so
-		cancel()
 	} else if err := w.openRepository(ctx, r.accepted); err != nil {
 		return err
 	}

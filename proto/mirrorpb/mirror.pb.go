@@ -2150,6 +2150,7 @@ type HoldReply struct {
 	Path          []byte                 `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
 	Closed        bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                              // the folder keeps some users out
 	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"` // a folder above it does
+	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                        // the newest one
 	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`       // from this snapshot on, the folder is read-only; 0: it is not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2239,6 +2240,13 @@ func (x *HoldReply) GetClosedAbove() bool {
 		return x.ClosedAbove
 	}
 	return false
+}
+
+func (x *HoldReply) GetAuthority() string {
+	if x != nil {
+		return x.Authority
+	}
+	return ""
 }
 
 func (x *HoldReply) GetDemotedAt() uint64 {
@@ -3387,7 +3395,7 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\bR\bsettings\x12\x12\n" +
 	"\x04look\x18\v \x01(\bR\x04look\x12\x18\n" +
 	"\aexclude\x18\r \x03(\fR\aexclude\x12\x1a\n" +
-	"\badvanced\x18\f \x01(\bR\badvanced\"\xbc\x02\n" +
+	"\badvanced\x18\f \x01(\bR\badvanced\"\xda\x02\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
@@ -3396,7 +3404,9 @@ const file_mirror_proto_rawDesc = "" +
 	"\bpromoted\x18\x05 \x01(\v2\x13.dfs.mirror.v1.CopyR\bpromoted\x12\x12\n" +
 	"\x04path\x18\x06 \x01(\fR\x04path\x12\x16\n" +
 	"\x06closed\x18\b \x01(\bR\x06closed\x12!\n" +
-	"\fclosed_above\x18\t \x01(\bR\vclosedAbove\x12\x1d\n" +
+	"\fclosed_above\x18\t \x01(\bR\vclosedAbove\x12\x1c\n" +
+	"\tauthority\x18\n" +
+	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
 	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\x89\a\n" +
 	"\bSettings\x125\n" +
