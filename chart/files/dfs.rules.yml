@@ -353,7 +353,7 @@ groups:
         labels: {}
         annotations:
           description: A verification has found that a backup is damaged, or differs from the snapshot that it was made of.
-          next: run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'
+          next: run 'dfs backup verify', which says how to mend the repository
           summary: A verification has found that a backup is damaged, or differs from the snapshot that it was made of
       - alert: DfsMirrorLate
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MIRROR_LATE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MIRROR_LATE"}[1m]))) > 0

@@ -251,7 +251,7 @@ var Codes = []Code{
 	{
 		Name: "BACKUP_DIFFERS", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "A verification has found that a backup is damaged, or differs from the snapshot that it was made of.",
-		Next:    "run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'",
+		Next:    "run 'dfs backup verify', which says how to mend the repository",
 	},
 	{
 		Name: "MIRROR_LATE", Severity: Warning, AlertAfter: 3 * time.Minute,

@@ -55,7 +55,7 @@ func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 			say("MIRROR_LATE", message, next)
 		}
 		if message := fmt.Sprintf(" has failed a verification, as 'dfs %s list' shows", c.Noun()); backup && c.State.Differs != "" {
-			say("BACKUP_DIFFERS", message, "run 'restic check --read-data' and follow its advice, then 'dfs backup now' and 'dfs backup verify'")
+			say("BACKUP_DIFFERS", message, "run 'dfs backup verify', which says how to mend the repository")
 		} else if c.NeedsWorker() && c.State.Differs != "" {
 			say("MIRROR_DIFFERS", message, "a round repairs it; afterwards run 'dfs mirror verify'")
 		}

@@ -37,7 +37,7 @@ func (w *worker) openRepository(ctx context.Context, accepted bool) error {
 	switch {
 	case errors.Is(err, restic.ErrNoRepository), errors.Is(err, restic.ErrReplaced):
 		return fmt.Errorf("%w: bring the old one back, or run 'dfs backup accept' to begin anew", err)
-	case errors.Is(err, restic.ErrPassword), errors.Is(err, store.ErrDenied):
+	case errors.Is(err, restic.ErrPassword), errors.Is(err, store.ErrDenied) && p.Endpoint != "":
 		return fmt.Errorf("%w: run 'dfs backup add' again with the right secrets", err)
 	case err == nil:
 		w.repo, s.Repository = repo, repo.ID()
