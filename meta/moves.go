@@ -13,7 +13,8 @@ import (
 
 // Across a border or out of the trash, mv(1) copies a folder and removes it. Its user sees a rename, and expects a private
 // target to close the old versions too. So the copy becomes the heir of its source, as a restored folder does. The state
-// knows the copy by its name: the same user has just been refused a rename to it, perhaps in an earlier session of the mount.
+// knows the copy by its name: a rename to it was refused. Neither session nor user tells more: a takeover changes the one, and
+// the kernel does not name the other for a rename.
 // The copy of a file continues its source as a restored file does, so that a purge finds both. All that is a guess, since mv
 // may have failed: it may close old versions, but never destroys one without the admin's word.
 
@@ -22,8 +23,8 @@ const moveSlots = 1 << 16
 
 // moveNote reads the entry for a name. If that is about this name, its value is the prefix, and then the source.
 func (tx *tx) moveNote(dir *row.Inode, name string) (e Entry, prefix []byte, err error) {
-	hash, prefix := tx.v.Hash(name), make([]byte, 0, 4*8)
-	for _, n := range [...]uint64{uint64(tx.c.Cred.UID), uint64(dir.Ino), hash} {
+	hash, prefix := tx.v.Hash(name), make([]byte, 0, 3*8)
+	for _, n := range [...]uint64{uint64(dir.Ino), hash} {
 		prefix = binary.BigEndian.AppendUint64(prefix, n)
 	}
 	if tx.memo.moves == nil {

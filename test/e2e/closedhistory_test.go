@@ -172,19 +172,21 @@ func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
 }
 
 func TestRefusedRenameClosesOldVersionsButDestroysNone(t *testing.T) {
-	h := newHistory(t)
-	m := h.mount(t)
+	t.Parallel()
+	must(t, os.Chmod(binaries, 0o755))
+	c := newCluster(t, options{masters: 1})
+	h, m := history{c, t, c.mount(t).dir}, c.mount(t)
 	refused := func(from, to string) {
 		if err := unix.Rename(m.dir+"/"+from, m.dir+"/"+to); err != unix.EXDEV {
 			t.Fatal(err)
 		}
 	}
 	h.run(0, "mkdir -m 700 q; mkdir d e; dfs quota set q 1G; echo mine | tee f d/f e/f; dfs snapshot create s")
-	refused("f", "q/f")
+	refused("f", "q/f") // without a trash, a mount does not find out who renames
 	refused("d", "q/d")
 	refused("e", "q/e")
 	// The copy comes from another session, as after a takeover.
-	h.run(0, "cp -a e q; mkdir q/d; echo other | tee q/f q/d/z; rm -r q/d q/f d e f",
+	h.run(0, "dfs trash set . 1d --all; cp -a e q; mkdir q/d; echo other | tee q/f q/d/z; rm -r q/d q/f d e f",
 		failsWith("dfs purge q/f --yes", "other-paths")+failsWith("dfs purge -r q/d --yes", "other-paths")+"cat .dfs-snapshots/s/f .dfs-snapshots/s/d/f")
 	h.run(1001, "cat .dfs-snapshots/s/e/f && exit 1; cat .dfs-snapshots/s/d/f")
 }
