@@ -235,7 +235,7 @@ func (tx *tx) trashVictim(folder dfs.Ino, name string) (*row.Inode, error) {
 		return nil, err
 	}
 	v := tx.v
-	v.unprotected = true // chattr guards the names that a folder has, and it has lost these already
+	v.unprotected, v.premises = true, nil // these guard the names that a folder has, and it has lost these already
 	return in, v.mayRemove(&tx.c.Cred, dir, in)
 }
 

@@ -49,6 +49,7 @@ END
 		dfs quota list | grep "restored.*7.0 GiB"
 		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
 		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
+		dfs status | grep BACKUP_DIFFERS
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
