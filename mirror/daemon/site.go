@@ -75,9 +75,6 @@ func (s *site) read(ctx context.Context, fn func(*client.FS) error) error {
 	if err != nil {
 		return err
 	}
-	if err = fn(fs); fs.Silent() || s.remote && ctx.Err() != nil { // it has nothing to lose, and a promotion may be waiting
-		fs.Abandon()
-	}
-	_ = fs.Close()
-	return err
+	defer fs.Close() // it has written nothing
+	return fn(fs)
 }

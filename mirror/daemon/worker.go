@@ -107,7 +107,7 @@ func (w *worker) openSession(ctx context.Context, c *mirrorpb.Copy) (err error) 
 func (w *worker) closeSession(ctx context.Context) {
 	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), failurePause)
 	defer cancel()
-	if w.fs.Silent() || w.fs.Sync(brief) != nil {
+	if w.fs.Sync(brief) != nil {
 		w.fs.Abandon()
 	}
 	_ = w.fs.Close()
