@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -543,5 +544,19 @@ func BenchmarkPropose(b *testing.B) {
 			close(work)
 			wg.Wait()
 		})
+	}
+}
+
+func TestNothingIsProposedAfterItsContextHasEnded(t *testing.T) {
+	g, session, inos := bootstrapped(t, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	c := create(session, 1, inos.From)
+	for range 40 {
+		_, _ = g.leader().ProposeIn(ctx, 0, []meta.Command{c})
+		runtime.Gosched()
+	}
+	if g.retry(c).Replayed {
+		t.Error("the command was applied")
 	}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -55,7 +56,8 @@ func (n *Node) ProposeIn(ctx context.Context, term uint64, commands []meta.Comma
 	if s := n.Status(); !s.Leading {
 		return nil, &NotLeaderError{Leader: s.Leader}
 	}
-	if err := n.permitted(commands); err != nil {
+	// A select picks at random. Without this, a caller's later command could be applied without an earlier one that has failed.
+	if err := cmp.Or(ctx.Err(), n.permitted(commands)); err != nil {
 		return nil, err
 	}
 	p := &proposal{commands: commands, term: term, bytes: weight(commands), done: make(chan struct{})}
