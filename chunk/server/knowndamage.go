@@ -1,13 +1,19 @@
 package server
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
+	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"dfs"
 	"dfs/chunk"
+	"dfs/internal/disk"
+	"dfs/internal/wait"
 )
 
 // knownDamageMax bounds knownDamage. A disk with more has failed as a whole.
@@ -19,6 +25,36 @@ const knownDamageMax = 1 << 16
 type knownDamage struct {
 	mu       sync.Mutex
 	reported map[dfs.ChunkID]bool // +checklocks:mu
+	changed  wait.Kick
+}
+
+// damageName is the file of knownDamage in a data folder.
+const damageName = "damaged"
+
+// keepDamage lets knownDamage outlive a restart, in the first data folder that takes it. Without one, the scrub finds it again.
+func (s *Server) keepDamage(ctx context.Context) {
+	k := &s.repairs.damage
+	for _, dir := range s.store.Dirs() {
+		var ids []dfs.ChunkID
+		if b, err := disk.ReadFile(s.disk(), filepath.Join(dir, damageName), 32*knownDamageMax); err == nil && json.Unmarshal(b, &ids) == nil {
+			for _, id := range ids {
+				if _, here := s.store.Peek(id); here {
+					k.note(id, dfs.EIO, false)
+				}
+			}
+		}
+	}
+	for saved := []dfs.ChunkID(nil); wait.For(ctx, time.Second) && k.changed.Wait(ctx, time.Hour); {
+		k.mu.Lock()
+		ids := slices.Sorted(maps.Keys(k.reported))
+		k.mu.Unlock()
+		b, _ := json.Marshal(ids) // they are numbers
+		for _, dir := range s.store.Dirs() {
+			if !slices.Equal(ids, saved) && disk.WriteFile(s.disk(), filepath.Join(dir, damageName), b) == nil {
+				saved = ids
+			}
+		}
+	}
 }
 
 // note keeps the result of a verification. reported says that the leader hears of a failure.
@@ -37,6 +73,7 @@ func (k *knownDamage) note(id dfs.ChunkID, err error, reported bool) {
 	}
 	if _, known := k.reported[id]; known || len(k.reported) < knownDamageMax {
 		k.reported[id] = reported
+		k.changed.Wake()
 	}
 }
 

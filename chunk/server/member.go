@@ -55,6 +55,7 @@ func (s *Server) member(ctx context.Context) {
 	s.wg.Go(func() { s.update(ctx) })
 	s.wg.Go(func() { s.repair(ctx) })
 	s.wg.Go(func() { s.scrub(ctx) })
+	s.wg.Go(func() { s.keepDamage(ctx) })
 	s.wg.Go(func() { s.dropSurplus(ctx) })
 	s.rejoin(ctx)
 }

@@ -161,7 +161,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.appending = append(s.appending, newShare(appendBytesMax))
 	}
 	s.revoked.kick = wait.NewKick()
-	s.repairs.kick = wait.NewKick()
+	s.repairs.kick, s.repairs.damage.changed = wait.NewKick(), wait.NewKick()
 	s.repairs.pace = throttle{each: defaultRepairRate, whole: s.rate("repair-rate", cfg.RepairRate)}
 	s.scrubPace = throttle{each: defaultScrubRate, whole: s.rate("scrub-rate", cfg.ScrubRate)}
 	if err := s.start(ctx); err != nil {

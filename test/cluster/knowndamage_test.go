@@ -35,6 +35,8 @@ func TestDamageThatAPlainCheckHasFoundKeepsTheOtherServer(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 		}
+		c.whileOff([]string{bad.name}, func() {})
+		time.Sleep(5 * time.Second)
 		c.lose(good.name)
 		time.Sleep(3 * time.Second)
 		if c.change(&adminpb.SetServerRequest{Name: good.name, Change: adminpb.SetServerRequest_REMOVE}) == nil {
