@@ -219,6 +219,14 @@ groups:
           description: Space is short while a setting keeps bytes that no file needs. After a restore or a recovery, removing older files frees nothing (keep-unknown-until). The bytes of a backup file go when writers need the space (keep-dead-until).
           next: add space; 'dfs status' names the setting
           summary: Space is short while a setting keeps bytes that no file needs
+      - alert: DfsWritesDropped
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="WRITES_DROPPED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WRITES_DROPPED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A mount has died before it reported its last writes, and no chunk server has them whole. After a power cut they were probably not synced yet; else all their copies were damaged or lost. The note stays for a week.
+          next: check the files that this mount wrote last
+          summary: A mount has died before it reported its last writes, and no chunk server has them whole
       - alert: DfsWaitingForClients
         expr: (max by (job, code, severity) (dfs_health_reasons{code="WAITING_FOR_CLIENTS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WAITING_FOR_CLIENTS"}[1m]))) > 0
         for: 180s

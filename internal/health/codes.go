@@ -169,6 +169,11 @@ var Codes = []Code{
 		Next:    "add space; 'dfs status' names the setting",
 	},
 	{
+		Name: "WRITES_DROPPED", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "A mount has died before it reported its last writes, and no chunk server has them whole. After a power cut they were probably not synced yet; else all their copies were damaged or lost. The note stays for a week.",
+		Next:    "check the files that this mount wrote last",
+	},
+	{
 		Name: "WAITING_FOR_CLIENTS", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
 		Meaning: "Programs wait for a mount. A new leader answers when all mounts of the last one have reported their changes, or their leases have expired. Or a mount is slow to write back a file that another client needs.",
 		Next:    "nothing after a failover, which takes a few seconds; else check the mount that 'dfs status' names",

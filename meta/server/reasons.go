@@ -85,6 +85,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	d.security()
 	d.keeping(snap.quotas)
 	d.keptBytes(snap.m)
+	d.droppedWrites(snap.m)
 	d.bounds(snap)
 	d.mute(snap.m.Settings)
 	out.Health = healthOf(out.Reasons)

@@ -44,7 +44,7 @@ func (l *leadership) replay(ctx context.Context, id dfs.SessionID) error {
 		case try == replayTries:
 			// Further attempts would not help, and the rest must not wait for it.
 			l.s.logger.Error("the last fsyncs of a session cannot be committed and are lost", "session", id, "errno", refused.Error())
-			return nil
+			return l.noteDropped(ctx, id, nil)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	}
 	if answered < layout.Data() && err == nil { // no later attempt finds more
 		l.s.logger.Error("an open chunk is lost, with any fsyncs that its session had not reported", "chunk", c.ID, "session", c.Owner)
-		return nil, commit, true, nil
+		return nil, commit, true, l.noteDropped(ctx, c.Owner, nil)
 	}
 	records, doubt := syncedRecords(copies, layout)
 	// A disk that ignores flushes, or an old copy of a folder, ends early and shows no damage. Only a second copy tells.
@@ -204,6 +204,9 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	} else if len(dropped) > 0 { // nothing tells these two causes apart
 		l.s.logger.Warn("the last writes to some files follow a record that no server has whole, and are dropped: a power cut tore it before its fsync, or all copies have rotted",
 			"session", c.Owner, "chunk", c.ID, "inodes", slices.Sorted(maps.Keys(dropped)))
+		if err := l.noteDropped(ctx, c.Owner, slices.Sorted(maps.Keys(dropped))); err != nil {
+			return nil, commit, false, err
+		}
 	}
 	// A torn copy is restored from the others, if they are enough for the commit.
 	enough := layout.MinWrite()

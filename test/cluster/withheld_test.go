@@ -302,3 +302,22 @@ func TestTakeoverDoesNotWaitForAReplay(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusNamesWritesBehindARecordThatAllCopiesHaveLost(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, data := user{t, "A", c.Client()}, content(1, 20_000)
+		f := a.file(dfs.RootIno, "wal")
+		for off := 0; off < len(data); off += 1000 {
+			a.syncs(f, data[off:off+1000], int64(off))
+		}
+		a.fs.Abandon()
+		c.whileOff([]string{"chunk-1", "chunk-2", "chunk-3"}, func() {
+			for _, s := range c.chunks {
+				c.rot(s.fs, "/", data[17_100:17_200])
+			}
+		})
+		time.Sleep(time.Minute)
+		c.names("WRITES_DROPPED", fmt.Sprintf("[%d]", f.Ino()))
+		user{t, "B", c.Client()}.contents(f.Ino(), data[:17_000])
+	})
+}
