@@ -57,13 +57,22 @@ func eachSubfolder(ctx context.Context, fs *client.FS, top dfs.Ino, path string,
 	return nil
 }
 
-func setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string, l dfs.Layout) error {
-	return eachSubfolder(ctx, fs, top, path, math.MaxInt, func(_ string, a *dfs.Attr) error {
-		if a.Layout == l {
-			return nil
+// setPolicyBelow walks until nothing is left, since one walk misses a folder that moves to where it has been.
+func setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string, l dfs.Layout) (err error) {
+	const walksMax, cleanWalks = 20, 3
+	for walks, clean := 0, 0; err == nil && clean < cleanWalks; walks, clean = walks+1, clean+1 {
+		if walks == walksMax {
+			return errors.New("folders with another policy keep arriving: stop the programs that move them, and run it again")
 		}
-		return fs.SetPolicy(ctx, dfs.Cred{}, a.Ino, l)
-	})
+		err = eachSubfolder(ctx, fs, top, path, math.MaxInt, func(_ string, a *dfs.Attr) error {
+			if a.Layout == l {
+				return nil
+			}
+			clean = -1
+			return fs.SetPolicy(ctx, dfs.Cred{}, a.Ino, l)
+		})
+	}
+	return err
 }
 
 // refuseWeakening fails if a policy survives fewer lost servers than one that a subfolder has of its own.
