@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 
@@ -21,6 +22,7 @@ type bucket struct {
 	*job
 	client       *minio.Client
 	name, prefix string
+	noACLs       atomic.Bool // the server has none, or does not show them
 }
 
 func openBucket(ctx context.Context, j *job) (_ origin, err error) {
@@ -38,7 +40,7 @@ func openBucket(ctx context.Context, j *job) (_ origin, err error) {
 	if empty && b.prefix != "" && !j.Delete {
 		return nil, fmt.Errorf("no key in the bucket %s begins with %q", b.name, b.prefix)
 	}
-	j.note("ACLs, additional checksums and the settings of the bucket are not imported")
+	j.note("additional checksums and the settings of the bucket are not imported")
 	return b, nil
 }
 

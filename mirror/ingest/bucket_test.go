@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"crypto/md5"
 	"fmt"
 	"maps"
@@ -43,6 +44,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case query.Has("continuation-token"), key == "denied":
 		w.WriteHeader(http.StatusForbidden)
+		return
+	case query.Has("acl"):
+		grantee := cmp.Or(map[string]string{"public": "<URI>AllUsers</URI>"}[key], "<ID>me</ID>")
+		fmt.Fprintf(w, "<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList><Grant><Grantee>%s</Grantee></Grant></AccessControlList></AccessControlPolicy>", grantee)
 		return
 	case query.Has("list-type"):
 		fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%v</IsTruncated><NextContinuationToken>x</NextContinuationToken>", s.objects["more"] != "")
@@ -91,11 +96,11 @@ func namesObjects(r *rig) {
 }
 
 func survivesABadServer(r *rig) {
-	r.serve(map[string]string{"denied": "x", "locked": "x", "old": "x", "rangeless": random(100_000), "replaced": "x", "rotten": "x", "slash/": "x"})
-	r.run(".", "denied", "locked", "rangeless", "replaced", "rotten", "slash")
-	r.is(r.names(""), "[locked old slash]")
+	r.serve(map[string]string{"denied": "x", "locked": "x", "old": "x", "public": "x", "rangeless": random(100_000), "replaced": "x", "rotten": "x", "slash/": "x"})
+	r.run(".", "denied", "locked", "public", "rangeless", "replaced", "rotten", "slash")
+	r.is(r.names(""), "[locked old public slash]")
 	r.serve(map[string]string{"more": "x"})
 	r.spec.Delete = true
 	r.is(r.try() != nil, true)
-	r.is(r.names(""), "[locked old slash]")
+	r.is(r.names(""), "[locked old public slash]")
 }

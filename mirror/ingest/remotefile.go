@@ -57,6 +57,9 @@ func (f *remoteFile) describe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := f.nameGrants(ctx); err != nil {
+		return err
+	}
 	if f.setHeaders(header); cmp.Or(header.Get("X-Amz-Tagging-Count"), "0") == "0" {
 		return nil
 	}
@@ -72,6 +75,31 @@ func (f *remoteFile) describe(ctx context.Context) error {
 		pairs.Set(name, value)
 	}
 	f.set(object.XattrPrefix+"tags", pairs.Encode())
+	return nil
+}
+
+// nameGrants reports an ACL that lets in others than the owner. A file cannot have it, since S3's users have no uid.
+func (f *remoteFile) nameGrants(ctx context.Context) error {
+	if f.noACLs.Load() {
+		return nil
+	}
+	acl, err := f.client.GetObjectACL(ctx, f.name, f.info.Key)
+	switch explained := f.location().Explain(err); {
+	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
+		return errGone
+	case isFatal(explained):
+		return explained
+	case err != nil:
+		if !f.noACLs.Swap(true) {
+			f.note("ACLs are not imported, and the bucket does not say whether objects have any: %v", explained)
+		}
+	case slices.ContainsFunc(acl.Grant, func(g minio.Grant) bool {
+		return g.Grantee.URI != "" || g.Grantee.ID != "" && g.Grantee.ID != acl.Owner.ID
+	}):
+		f.e.lacks = append(f.e.lacks, errors.New("its ACL, which lets others in"))
+	case acl.Owner.ID == "": // as MinIO answers for each object
+		f.noACLs.Store(true)
+	}
 	return nil
 }
 
