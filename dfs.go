@@ -285,6 +285,9 @@ const (
 	FlagAside
 	// FlagOwnPolicy marks a folder whose storage policy was chosen for it, and not only inherited.
 	FlagOwnPolicy
+	// FlagForeign marks a device or a privileged program in a mirror. Another cluster has made it, so it must give users no rights.
+	// It ends without a recall.
+	FlagForeign
 )
 
 // File type bits of Attr.Mode, as in Linux.

@@ -14,7 +14,7 @@ import (
 func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 	for first := true; ; first = false {
 		at := fs.leases.Now()
-		if attr, ok := fs.cachedAttr(ino); ok {
+		if attr, ok := fs.cachedAttr(ino); ok && attr.Flags&dfs.FlagForeign == 0 {
 			if attr, certain := fs.withUncommitted(at, attr, (*inode).cacheLeased); certain {
 				return attr, nil
 			}

@@ -22,6 +22,10 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, o
 	attr, keep, err := fs.attrFor(r, input.NodeId, input.Flags()&gofuse.FUSE_GETATTR_FH != 0)
 	if err == nil && isGuarded(&attr) {
 		err = fs.mayEnter(r, &input.InHeader, attr.Ino, false)
+	} else if err == nil && attr.Flags&dfs.FlagForeign != 0 && fs.user(&input.InHeader).UID != 0 {
+		if call, _ := procfs.Call(r.pid); !isStat(call) { // the kernel keeps no such attributes, so it asks before each open
+			err = fs.callers.RefuseRights(r.pid, &attr)
+		}
 	} else if err == nil && attr.IsDir() && keep == 0 {
 		err = r.recheckFolder(&attr)
 	}

@@ -103,11 +103,5 @@ func (fs *fileSystem) mayRun(r *request, h *gofuse.InHeader, file dfs.Ino) error
 	if attr.KillSuid(); err != nil || shown == attr.Mode && (file.InSnapshot() || attr.Flags&dfs.FlagCapability == 0) || fs.user(h).UID == 0 {
 		return err
 	}
-	// A remount or a bind mount may honour the bits.
-	table, _ := procfs.Read(h.Pid, "mountinfo")
-	ours := slices.DeleteFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool { return m.Device != fs.callers.Device })
-	if len(ours) == 0 || slices.ContainsFunc(ours, func(m mountinfo.Mount) bool { return !slices.Contains(m.Flags, "nosuid") }) {
-		return dfs.EACCES
-	}
-	return nil
+	return fs.callers.RefuseRights(h.Pid, &attr)
 }

@@ -163,7 +163,9 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, r view.Request) time.Duration {
 		fs.invalidateAttr(a.Ino) // dropping the last page races with the next append, and a reader would get zeros in its place
 		return 0
 	}
-	if t > 0 {
+	if a.Flags&dfs.FlagForeign != 0 {
+		return 0
+	} else if t > 0 {
 		fs.remember(a.Ino)
 	}
 	return t
@@ -175,7 +177,7 @@ const leasedKeep = time.Hour
 
 // keepInSnapshot is keepFor in a snapshot.
 func (fs *fileSystem) keepInSnapshot(a *dfs.Attr) time.Duration {
-	if isGuarded(a) || fs.runsUnseen(a) {
+	if a.Flags&(dfs.FlagGuarded|dfs.FlagForeign) != 0 || fs.runsUnseen(a) {
 		return 0
 	}
 	if !a.IsFile() || !fs.root.InSnapshot() {

@@ -201,6 +201,5 @@ func inheritGroup(in, parent *row.Inode, cred *dfs.Cred) {
 // attr adds the inode to the reply, as it is when the operation ends.
 func (tx *tx) attr(in *row.Inode) Reply {
 	tx.settleWritten(in)
-	a := in.Attr
-	return Reply{Attr: &a}
+	return Reply{Attr: new(tx.v.attrOf(in))}
 }

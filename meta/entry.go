@@ -37,6 +37,7 @@ const (
 	NewNamesTable     = 40 // by row.SpanMark: its revision is a snapshot. The state writes it itself
 	CopyTable         = 41 // by id: backups and mirrors
 	CopySettingsTable = 42 // by the id of a mirror, plus a count: the parts of its source's settings
+	ForeignTable      = 43 // by area: a marker, while it is a mirror
 )
 
 // Bounds of entries.

@@ -142,7 +142,7 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 			return true, err
 		}
 		if in.IsFile() && in.Size <= smallBytes && in.Body == 0 {
-			list = append(list, SmallFile{Attr: in.Attr})
+			list = append(list, SmallFile{Attr: v.attrOf(in)})
 		}
 		return true, nil
 	})
@@ -635,4 +635,19 @@ func readRow[T any](v View, key []byte, decode func([]byte) (T, error)) (zero T,
 // readNumber is readRow for a row of one number.
 func readNumber(v View, key []byte, what string) (uint64, error) {
 	return readRow(v, key, func(b []byte) (uint64, error) { return row.DecodeNumber(what, b) })
+}
+
+// attrOf adds dfs.FlagForeign, also if it cannot tell.
+func (v View) attrOf(in *row.Inode) dfs.Attr {
+	a := in.Attr
+	for area, more := a.Area, access.GivesRights(&a); more; {
+		e, err := v.Entry(ForeignTable, uint64(area))
+		if more = area != 0 && err == nil; more {
+			area, err = v.AreaAbove(area)
+		}
+		if e.Revision != 0 || err != nil {
+			a.Flags, more = a.Flags|dfs.FlagForeign, false
+		}
+	}
+	return a
 }

@@ -47,6 +47,9 @@ type Keeper struct {
 	links       searches
 	unconfirmed sync.Map // new areas that confirm has yet to look at
 	certified   func(meta.View, dfs.Ino) (bool, error)
+
+	// Refuse says why a folder must get no border. Set it before the first request.
+	Refuse func(context.Context, dfs.Ino) error
 }
 
 // New returns the keeper of a term. certified reports whether certificates need the border of an area.
@@ -97,6 +100,9 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 		return false, false, k.group.Failure(err)
 	}
 	if k.IsFolder(ctx, folder) && k.node.Level() >= meta.TrustLevel {
+		if err := k.Refuse(ctx, folder); err != nil {
+			return false, false, err
+		}
 		linked, err := k.search(ctx, question{folder: folder})
 		if linked != nil && err == nil {
 			err = refusal(linked)

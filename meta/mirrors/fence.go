@@ -172,3 +172,19 @@ func (l *Leader) Fenced(path string) string {
 	}
 	return ""
 }
+
+// RefuseBorder fails for a folder within a mirror, whose source may move and link files across any border that only the target has.
+func (l *Leader) RefuseBorder(ctx context.Context, folder dfs.Ino) error {
+	for _, c := range l.all() {
+		if c.Kind != mirrorpb.Copy_MIRROR || c.Promoting() {
+			continue
+		}
+		one, within := fences{byArea: map[dfs.Ino]fence{areaAt(c.Folder): {}}}, false
+		if err := l.group.Read(ctx, func(v meta.View) (err error) { within, err = one.bars(v, 0, folder, false); return err }); err != nil {
+			return err
+		} else if within {
+			return refusef("the folder is within the mirror %q, and cannot become a subvolume: choose the top of the mirror", c.Path)
+		}
+	}
+	return nil
+}

@@ -3,11 +3,13 @@ package mirrors
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"dfs"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -29,12 +31,18 @@ func (l *Leader) isLate(c *mirrorpb.Copy) bool {
 	switch s := c.State; {
 	case c.Kind == mirrorpb.Copy_PROMOTED, c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Base.GetNumber() > c.FencedAfter:
 		return false
-	case s.Failures >= failuresLate:
+	case s.Failures >= failuresLate, l.restoredSince(c):
 		return true
 	case s.FreshNanos == 0:
 		return !l.works(c) && l.age(max(c.AddedNanos, c.HeldNanos)) > lateMin
 	}
 	return l.age(c.State.FreshNanos) > lateAfter(c)
+}
+
+// restoredSince reports whether a source has had no round since a restore of the metadata, which may have undone a demotion.
+func (l *Leader) restoredSince(c *mirrorpb.Copy) bool {
+	at, _ := strconv.ParseInt(l.group.Map().Settings[dfs.RestoredSetting], 10, 64) // 0: never
+	return c.Kind == mirrorpb.Copy_SOURCE && c.HeldNanos < at
 }
 
 func describe(c *mirrorpb.Copy) string {
@@ -71,6 +79,9 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 		message = fmt.Sprintf(" is %v old", l.age(c.State.FreshNanos).Round(time.Second))
 	}
 	switch {
+	case l.restoredSince(c):
+		return " has had no round since the metadata was restored, and both folders may take writes",
+			"run 'dfs mirror list' at the other cluster; if that was promoted, 'dfs mirror add --rejoin' here; else save its newer files, and 'dfs mirror accept' there"
 	case c.Kind == mirrorpb.Copy_SOURCE:
 		return message, "run 'dfs mirror list' at the other cluster; if that follows no more, 'dfs mirror remove' here"
 	case c.Paused:

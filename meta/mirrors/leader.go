@@ -144,6 +144,13 @@ func (l *Leader) change(fn func(all copies, settings map[uint64][]byte) error) e
 			have, readErr := v.Entry(meta.CopyTable, id)
 			e, encodeErr := duty.NextEntry(have, c)
 			changes, err = append(changes, e), cmp.Or(err, readErr, encodeErr)
+			if is := c.GetKind() == mirrorpb.Copy_MIRROR; is != (old[id].GetKind() == mirrorpb.Copy_MIRROR) {
+				mark, readErr := v.Entry(meta.ForeignTable, uint64(areaAt(cmp.Or(c, old[id]).Folder)))
+				if mark.Revision, mark.Value = mark.Revision+1, nil; is {
+					mark.Value = []byte{1}
+				}
+				changes, err = append(changes, mark), cmp.Or(err, readErr)
+			}
 		}
 		for id, value := range settings {
 			parts, partsErr := settingsEntries(v, id, value)

@@ -13,6 +13,7 @@ import (
 
 // metrics has the figures that are counted as things happen.
 type metrics struct {
+	calls     prometheus.Counter
 	mutations prometheus.Counter
 	seconds   prometheus.Histogram
 	refused   *prometheus.CounterVec // by reason
@@ -27,6 +28,9 @@ func (m *metrics) mutate(changes int, start time.Time) {
 // newMetrics registers a master's figures. Most are computed when Prometheus reads them.
 func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 	m := &metrics{
+		calls: prometheus.NewCounter(prometheus.CounterOpts{
+			Namespace: "dfs", Subsystem: "master", Name: "calls_total", Help: "Calls with a certificate, other than those of masters and chunk servers.",
+		}),
 		mutations: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "dfs", Subsystem: "master", Name: "mutations_total", Help: "Changes that clients asked for.",
 		}),
@@ -38,7 +42,7 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 			Namespace: "dfs", Subsystem: "master", Name: "failures_total", Help: "Requests that failed and may be tried again, by reason.",
 		}, []string{"reason"}),
 	}
-	r.MustRegister(m.mutations, m.seconds, m.refused, prometheus.NewCounterFunc(prometheus.CounterOpts{
+	r.MustRegister(m.calls, m.mutations, m.seconds, m.refused, prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "dfs", Subsystem: "master", Name: "raft_dropped_total", Help: "Batches of Raft messages that a full queue did not take.",
 	}, func() float64 { return float64(s.group.Dropped()) }))
 	gauge := func(name, help string, fn func() float64) {

@@ -37,6 +37,9 @@ func (g guard) Open() bool { return g.s.certs.Open() }
 func (g guard) Revoked(caller auth.Identity) bool { return g.s.mapNow().Revoked(caller.ID) }
 
 func (g guard) Admit(caller auth.Identity, method string, req any) error {
+	if caller.Role != auth.Master && caller.Role != auth.Chunk && caller.Role != auth.Stranger {
+		g.s.metrics.calls.Inc()
+	}
 	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.s.certs.CheckLifetime(caller), g.checkFolder(caller, method, req)); err != nil || !caller.Role.IsClient() {
 		return err
 	}

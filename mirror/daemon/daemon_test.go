@@ -442,3 +442,55 @@ func TestIdleMirrorFollowsANewAuthorityOfItsSource(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceThatFitsTheQuotaOfItsMirrorAlwaysArrives(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, BytesMax: new(int64(3 << 20))}))
+		for i, names := range [][2]string{{"large", "a"}, {"a", "large"}, {"large", "b"}} {
+			check(source.fs.Unlink(ctx, root, top, names[0]))
+			check(source.fs.Rename(ctx, root, top, "small"+strings.Repeat("+", i), top, "small"+strings.Repeat("+", i+1), 0))
+			if source.write(names[1], 2<<20); i == 2 { // also without a base
+				must(callAdmin(ctx, source.site, adminpb.AdminClient.RemoveSnapshot, &adminpb.RemoveSnapshotRequest{Number: source.snapshots("mirror ")[0].Number}))
+			}
+			target.has(target.now(id).Snapshot, source.tree(0))
+		}
+		want := source.tree(0)
+		check(source.fs.Unlink(ctx, root, top, "b"))
+		source.write("endless", 5<<20)
+		target.fails(id, "does not fit a quota")
+		target.promote(id)
+		target.has(0, want)
+	})
+}
+
+func TestMirrorGetsItsBordersAndABlockedBucketOnlyByAPromotion(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		border := func(s *testSite) error {
+			_, err := callAdmin(ctx, s.site, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: uint64(must(s.fs.Stat(ctx, "/top/d")).Ino), Set: &adminpb.Schedule{}})
+			return err
+		}
+		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
+		check(border(source))
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}})
+			return err
+		}))
+		at := target.now(id).Snapshot
+		if err := border(target); err == nil || !strings.Contains(err.Error(), "within the mirror") {
+			t.Errorf("a border within the mirror: %v", err)
+		}
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: at}))
+		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
+		if a := must(target.fs.Stat(ctx, "/top/d")); a.Area != a.Ino {
+			t.Error("the source's border has not arrived")
+		}
+		must(target.c.Master("master-1").Inspect(func(v meta.View) error {
+			if stored := string(must(v.Entries(meta.BucketTable, 0, 1))[0].Value); !strings.Contains(stored, "RestrictPublicBuckets") {
+				t.Errorf("today's policy may open earlier files: %q", stored)
+			}
+			return nil
+		}))
+	})
+}

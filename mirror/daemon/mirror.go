@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -85,10 +86,14 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	if err := w.save(ctx); err != nil {
 		return err
 	}
+	failures := s.Failures
 	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
 	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
-	if errors.Is(err, dfs.EDQUOT) || errors.Is(err, dfs.EXDEV) {
-		err = fmt.Errorf("%w: a quota or a subvolume within the mirror is in the way: remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
+	if errors.Is(err, dfs.EDQUOT) {
+		s.Round.Tries, s.Failures = triesMax, failures // its progress is undone, and only a newer snapshot may fit
+		err = fmt.Errorf("%w: the source does not fit a quota of 'dfs quota list' here", err)
+	} else if errors.Is(err, dfs.EXDEV) {
+		err = fmt.Errorf("%w: a subvolume within the mirror is in the way: remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
 	}
 	r.grown = done.Written.Bytes - r.lost
 	return err
@@ -110,10 +115,30 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 		}
 	}
 	o.Keep = func(path string) bool { return exclude.Matches(w.untouched(), "/"+path) }
-	err = w.transfer(ctx, from, d, step, snapshot.Options{Skip: o.Resume.Records}, func(records tree.Source) (err error) {
-		done, err = folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
-		return err
-	})
+	write := func(o folder.Options, skip int64) error {
+		return w.transfer(ctx, from, d, step, snapshot.Options{Skip: skip, OnlyData: true}, func(records tree.Source) error {
+			more, err := folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
+			done.Written.Bytes += more.Written.Bytes
+			done.Replaced.Bytes += more.Replaced.Bytes
+			done.Removed.Bytes += more.Removed.Bytes
+			return err
+		})
+	}
+	if err = write(o, o.Resume.Records); !errors.Is(err, dfs.EDQUOT) {
+		return done, err
+	}
+	// Half a round can be larger than the trees before and after it.
+	_ = w.fs.Sync(ctx) // all that this has lost is written again
+	if o.Resume = (folder.Position{}); o.Checkpoint != nil {
+		if err := o.Checkpoint(o.Resume); err != nil {
+			return done, err
+		}
+	}
+	first := o
+	first.Shrink, first.Checkpoint = true, nil
+	if err = write(first, math.MaxInt64); err == nil {
+		err = write(o, 0)
+	}
 	return done, err
 }
 

@@ -98,14 +98,16 @@ func disturb(rng *rand.Rand, source, target *testSite) {
 func TestMirrorSurvivesFaultsAndFailovers(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { failOverAndBack(t, rand.New(rand.NewPCG(seed, 0))) })
+			virtualtime.Test(t, func(t *testing.T) {
+				source, target := newSites(t)
+				failOverAndBack(t, rand.New(rand.NewPCG(seed, 0)), source, target, disturb)
+			})
 		})
 	}
 }
 
-func failOverAndBack(t *testing.T, rng *rand.Rand) {
+func failOverAndBack(t *testing.T, rng *rand.Rand, source, target *testSite, disturb func(_ *rand.Rand, source, target *testSite)) {
 	const rate = 40 << 10 // so that a round takes seconds
-	source, target := newSites(t)
 	states := map[string]bool{}
 	change := func() string {
 		source.stir(rng, 60)
@@ -131,6 +133,10 @@ func failOverAndBack(t *testing.T, rng *rand.Rand) {
 			target.promote(id)
 			target.has(0, want)
 		} else {
+			if rng.IntN(2) == 0 { // the fault meets the promotion, which undoes half a round
+				time.Sleep(time.Second)
+				target.order(id, mirrorpb.ControlRequest_PROMOTE)
+			}
 			disturb(rng, source, target)
 			mend := target.link.Outage(true)
 			target.has(target.promote(id).Snapshot, target.tree(0))

@@ -44,6 +44,11 @@ func check(err error) {
 	}
 }
 
+// network is the way from a daemon to a cluster.
+type network interface {
+	Outage(silent bool) (mend func())
+}
+
 // testSite is a cluster with certificates, a client, a daemon, and the folder /top.
 type testSite struct {
 	*testing.T
@@ -54,7 +59,7 @@ type testSite struct {
 	vault *disk.Mem
 
 	cfg        Config
-	wire, link *cluster.Wire // of the daemon: to its own cluster, and to the other one
+	wire, link network // of the daemon: to its own cluster, and to the other one
 	stop       func()
 }
 
@@ -66,15 +71,21 @@ func adminOf(t *testing.T, cfg client.Config) *adminclient.Client {
 }
 
 func newSite(t *testing.T, level uint32) *testSite {
-	s := &testSite{T: t, vault: disk.NewMem(), c: cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 1, Mem: true, Level: level, Security: metaserver.SecurityRequired})}
-	cfg, _ := s.c.Access("admin")
-	s.site, s.fs = &site{admin: adminOf(t, cfg), client: cfg}, must(client.Dial(t.Context(), cfg))
+	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 1, Mem: true, Level: level, Security: metaserver.SecurityRequired})
+	own, _ := c.Access("admin")
+	daemon, wire := c.Access("daemon")
+	s := siteAt(t, own, daemon, "copies=1")
+	s.c, s.wire = c, wire
+	return s
+}
+
+func siteAt(t *testing.T, own, daemon client.Config, policy string) *testSite {
+	s := &testSite{T: t, vault: disk.NewMem(), site: &site{admin: adminOf(t, own), client: own}, fs: must(client.Dial(t.Context(), own))}
 	t.Cleanup(func() { s.fs.Close() })
-	check(s.fs.SetPolicy(t.Context(), root, dfs.RootIno, must(dfs.ParseLayout("copies=1"))))
+	check(s.fs.SetPolicy(t.Context(), root, dfs.RootIno, must(dfs.ParseLayout(policy))))
 	s.top = uint64(must(s.fs.MkdirAll(t.Context(), root, "/top", 0o755)).Ino)
 	check(s.fs.Sync(t.Context()))
-	cfg, s.wire = s.c.Access("daemon")
-	s.cfg = Config{Admin: adminOf(t, cfg), Client: cfg, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Store: func(l store.Location) (store.Store, error) {
+	s.cfg = Config{Admin: adminOf(t, daemon), Client: daemon, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Store: func(l store.Location) (store.Store, error) {
 		return store.NewFolder(s.vault, l.URL), nil
 	}}
 	return s
@@ -114,22 +125,25 @@ func (s *testSite) kill() {
 
 func (s *testSite) certificate() *auth.Ring {
 	var text string
-	check(s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+	check(s.admin.Stream(s.Context(), func(ctx context.Context, conn *grpc.ClientConn) error {
 		c := authpb.NewAuthClient(conn)
-		for !must(c.PrepareArea(ctx, &authpb.PrepareAreaRequest{Ino: s.top})).Ready {
-			time.Sleep(10 * time.Millisecond)
+		for ready := false; !ready; time.Sleep(10 * time.Millisecond) {
+			reply, err := c.PrepareArea(ctx, &authpb.PrepareAreaRequest{Ino: s.top})
+			if ready = reply.GetReady(); err != nil {
+				return err
+			}
 		}
 		text = must(c.NewToken(ctx, &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mirror)}, Area: s.top})).Token
 		return nil
 	}))
 	token := must(auth.ParseToken(text))
-	return auth.NewRing(must((&rpc.Enroll{Masters: s.c.Masters(), Token: &token, Role: auth.Mirror, Dialer: s.client.Dialer}).Get(s.Context())))
+	return auth.NewRing(must((&rpc.Enroll{Masters: s.client.Masters, Token: &token, Role: auth.Mirror, Dialer: s.client.Dialer}).Get(s.Context())))
 }
 
 func (s *testSite) follow(source *testSite, rejoin bool, rate int64) uint64 {
 	return must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{
 		Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Rejoin: rejoin, Secrets: &mirrorpb.Secrets{Certificate: must(source.certificate().Encode())},
-		Plan: &mirrorpb.Plan{Place: strings.Join(source.c.Masters(), ","), EveryNanos: int64(time.Hour), KeepAllNanos: int64(time.Hour), Rate: rate},
+		Plan: &mirrorpb.Plan{Place: strings.Join(source.client.Masters, ","), EveryNanos: int64(time.Hour), KeepAllNanos: int64(time.Hour), Rate: rate},
 	})).Id
 }
 

@@ -98,6 +98,9 @@ func (p *patch) apply(ctx context.Context) error {
 			return err
 		}
 	}
+	if p.w.Shrink {
+		return nil
+	}
 	for _, data := range p.r.Data {
 		for off := p.share(ctx, max(data.Off, from), data.End); off < data.End; {
 			n := min(data.End-off, BlockBytes-off%BlockBytes)

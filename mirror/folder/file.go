@@ -23,6 +23,8 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 	switch {
 	case err != nil:
 		return err
+	case w.Shrink && !r.InBase && (w.based || !old.IsFile() || old.Nlink > 1 || r.Type() != dfs.TypeFile):
+		return w.free(ctx, at, &old)
 	case (w.skipping() || w.resumeOffset() > 0) && old.Type() != r.Type():
 		return tree.ErrBase
 	case w.skipping():

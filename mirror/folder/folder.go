@@ -31,6 +31,9 @@ type Options struct {
 	Policies bool    // set the storage policies of folders
 	Shares   dfs.Ino // the records are of the snapshot of this inode, whose bytes need no space again; 0: of another place
 
+	// Shrink only frees space: it moves, removes, truncates and punches, and reads no content. The same records must follow without it.
+	Shrink bool
+
 	// These count only if the top is not InBase.
 	Delete  bool                   // remove the names that no record mentions
 	Keep    func(path string) bool // exempts a name from Delete, and from the removal of a folder above it

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -75,6 +76,9 @@ func (c *content) prefetch(ctx context.Context, r *tree.Record, extents []*mirro
 		e := dfs.Extent{Off: x.Off, Len: x.Len, Chunk: dfs.ChunkID(x.Chunk), Record: x.Record, RecordLen: x.RecordLen, Start: x.Start}
 		if max(e.Off, e.End()) > uint64(r.Size) || uint64(e.Start)+uint64(e.Len) > uint64(e.RecordLen) {
 			return nil
+		}
+		if c.OnlyData && !slices.ContainsFunc(r.Data, func(d tree.Range) bool { return d.Off < int64(e.End()) && int64(e.Off) < d.End }) {
+			continue
 		}
 		parts = append(parts, fetch.Part{Extent: dfs.FileExtent{Ino: c.ino, Extent: e}, Dst: bytes[e.Off:e.End()], Doubts: true, Packed: !r.InBase})
 	}

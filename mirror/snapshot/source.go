@@ -97,6 +97,7 @@ type Options struct {
 	Skip     int64                                  // the sink reads no content of so many records
 	Pace     func(ctx context.Context, n int) error // is called before bytes are fetched
 	Advance  func(files, bytes uint64)              // in the units of Count
+	OnlyData bool                                   // the sink reads nothing but the Data of a record
 	Settings []byte                                 // for the first record
 }
 

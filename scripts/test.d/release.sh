@@ -16,6 +16,7 @@ part_long_packages() {
   phase "twelve disks" tests . -run RatesOfTwelveDisks ./chunk/server -full
   phase "PostgreSQL through 24 takeovers" tests . -run Postgres ./internal/mounthost -rounds 4
   phase "a million keys at the gateway" tests s3 "${own_network[@]}" -run PageAmongManyKeys ./gateway -keys 1000000
+  phase "rounds among a million files" tests mirror -run CallsAndBytes ./daemon -files 1000000
   phase "race: S3 gateway" race s3 "${own_network[@]}" ./...
   phase "race: driver for Kubernetes" race csi ./...
   phase "race: backups, mirrors and imports" race mirror "${own_network[@]}" ./...
@@ -33,6 +34,7 @@ part_long_race() { phase "race: clusters" race . ./test/cluster -virtual.only -h
 
 part_long_sim() {
   phase "200 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 200 &
+  phase "two clusters" tests mirror -run 'FailOverAndBack|FaultsAndFailovers' ./daemon -seeds 100
   phase "switches of security" tests . -run '^TestSimulation$' ./test/sim -sim.seed 2000 -sim.seeds 20 -sim.switch
   GOMEMLIMIT=12GiB phase "200 servers" tests . -run ZoneIsLost ./test/sim -sim.seed 2 -sim.servers 200 -sim.clients 1000
 }

@@ -158,23 +158,6 @@ func TestEarlyReadsAgreeWithAClientThatIsCutOff(t *testing.T) {
 	}
 }
 
-// metric returns a gauge or a counter of the leader.
-func (c *Cluster) metric(name string) (sum float64) {
-	m, _ := c.find(c.Leader())
-	families, err := m.metrics.Gather()
-	if err != nil {
-		c.t.Error(err)
-	}
-	for _, f := range families {
-		if f.GetName() == "dfs_master_"+name {
-			for _, x := range f.Metric {
-				sum += x.GetGauge().GetValue() + x.GetCounter().GetValue()
-			}
-		}
-	}
-	return sum
-}
-
 // memoryFor returns the memory of a master that grants so many leases.
 func memoryFor(leases uint64) uint64 { return 4 * leases * lease.BytesEach }
 

@@ -49,3 +49,23 @@ func (c *Cluster) tokenOf(s *chunk) *auth.Token {
 	}
 	return s.token
 }
+
+// Calls counts what clients and admins have asked the leader.
+func (c *Cluster) Calls() int { return int(c.metric("calls_total")) }
+
+// metric returns a gauge or a counter of the leader.
+func (c *Cluster) metric(name string) (sum float64) {
+	m, _ := c.find(c.Leader())
+	families, err := m.metrics.Gather()
+	if err != nil {
+		c.t.Error(err)
+	}
+	for _, f := range families {
+		if f.GetName() == "dfs_master_"+name {
+			for _, x := range f.Metric {
+				sum += x.GetGauge().GetValue() + x.GetCounter().GetValue()
+			}
+		}
+	}
+	return sum
+}

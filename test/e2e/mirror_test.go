@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -20,7 +21,7 @@ const (
 		chown -h 7:8 sparse sym; chmod 6755 sparse; setcap cap_net_raw+p move; setfacl -dm g:9:rx d; setfattr -n user.a -v b d large; touch -d @1 same; cd ..; `
 	changeSite = `cd site; echo two >>append; echo three >rewrite; echo new >private/new; rm remove; mv move d/moved; mv d/e e; chmod 600 chmod; ln link d/link
 		echo page | dd of=large bs=4096 seek=2 conv=notrunc; echo two >same; touch -d @1 same; cd ..; `
-	sameTrees = `same() { rsync -niaHAXc --delete $1/ $2 >all; sed '/ \.\/$/d' all >said; cat said; test ! -s said; }; `
+	sameTrees = `same() { rsync -niaHAXc --exclude .s3-uploads --delete $1/ $2 >all; sed '/ \.\/$/d' all >said; cat said; test ! -s said; }; `
 )
 
 func TestDiffAndBackupAsTheManualHasThem(t *testing.T) {
@@ -72,6 +73,41 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 		dfs mirror add $MB site --token-file token --rejoin >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
 		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
 		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))
+}
+
+func TestReleasedDataGetsItsFirstBackupBesideAProgram(t *testing.T) {
+	t.Parallel()
+	tool(t, "restic", "restic")
+	c, _ := openReleased(t, filepath.Join(repository(), "test", "released", "testdata", "e995829", "data.tar.gz"))
+	c.hosts.all["mirror"] = c.hosts.all["admin"]
+	h := history{c, t, c.mount(t).dir}
+	h.startMirror()
+	line := inside(c.hosts.all["admin"].holder, "env", "PATH="+binaries+":"+os.Getenv("PATH"), "V="+t.TempDir(), "sh", "-exc", sameTrees+`M=$PWD; cd $V; echo secret >pw; rm $M/*/sparse
+		(while test -e pw -a ! -e stop; do date +%s%3N | dd of=$M/ticks oflag=append conv=notrunc,fsync; sleep 0.05; done) >/dev/null 2>&1 &
+		dfs backup add $M vault --password-file pw
+		for f in $(find $M/limited/inner -type f | head -n 2); do echo more >>$f; dfs backup now $M; done
+		touch stop; wait $!; dfs backup now $M; dfs backup verify $M
+		restic --no-cache -r vault -p pw restore latest --target out; same $M out
+		awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print "longest pause:", most, "ms" }' $M/ticks`)
+	said := command(t, h.dir, line[0], line[1:]...)
+	t.Log(said[strings.LastIndex(said, "longest"):])
+	c.do(t, "check")
+}
+
+func TestSourceGivesNoRightsAtItsMirror(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	b.startMirror()
+	a.run(0, `mkdir site; cd site; cp /bin/cat setuid; chmod 4755 setuid; cp /bin/cat able; setcap cap_dac_override+ep able; mknod -m 666 null c 1 3
+		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /site -o name >../token`)
+	b.run(0, `chmod 777 .; install -m 600 /etc/passwd secret; dfs mirror add `+a.addrs[0]+` site --token-file `+a.dir+`/token 2>&1 | grep 'It needs .*KiB'; mount -i -o remount,bind,nosuid .`)
+	b.run(1000, `site/setuid site/able >/dev/null`)
+	b.run(0, `mount -i -o remount,bind,suid,dev .; site/setuid site/null`)
+	for _, at := range []string{"site", "site/.dfs-snapshots/@latest"} {
+		b.run(1000, "ls -l "+at+"/", failsWith(at+"/setuid secret", "denied"), failsWith(at+"/able secret", "denied"), failsWith("cat "+at+"/null", "denied"))
+	}
+	b.run(0, `dfs mirror promote site`)
+	b.run(1000, `site/setuid secret; site/able secret; cat site/null`)
 }
 
 func TestDatabasesStartAfterAPromotionInTheMiddleOfARound(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/text"
 	"dfs/proto/mirrorpb"
 )
 
@@ -55,8 +56,12 @@ func (g *verbs) await(cmd *cobra.Command, was *mirrorpb.Copy, ended func(*mirror
 }
 
 func (g *verbs) awaitRound(cmd *cobra.Command, ordered *mirrorpb.Copy) error {
-	n := ordered.Orders.Rounds
+	n, first := ordered.Orders.Rounds, ordered.Kind == mirrorpb.Copy_MIRROR && ordered.State.Snapshot == 0 && !ordered.State.Rejoining
 	c, err := g.await(cmd, ordered, func(c *mirrorpb.Copy) bool {
+		if size := max(c.Progress.GetTotalBytes(), c.State.Last.GetBytes()); first && size > 0 {
+			first = false
+			fmt.Fprintf(cmd.ErrOrStderr(), "It needs %s here, before redundancy and snapshots. Clones count in full.\n", text.Bytes(size))
+		}
 		return c.State.Done.Rounds >= n || c.State.Tried.Rounds >= n && c.State.Error != ""
 	})
 	switch {
