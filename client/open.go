@@ -107,13 +107,14 @@ func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 			return err
 		}
 		s := fs.link.Current.Load()
-		req := &metapb.OpenRequest{Session: uint64(s.ID), Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: predict.ExtentsOpen}
-		at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
+		at, reply, err := queue.Query(ctx, fs.changes, lease.Subject{Ino: in.ino}, metapb.MetaClient.Open, func(session uint64) *metapb.OpenRequest {
+			return &metapb.OpenRequest{Session: session, Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: predict.ExtentsOpen}
+		})
 		if reply == nil {
 			return err
 		}
 		if fs.link.Current.Load() != s {
-			continue // the leader has registered the file for the last session
+			continue // the leader may have registered the file for the last session
 		}
 		if err != nil {
 			return err

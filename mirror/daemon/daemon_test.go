@@ -494,3 +494,16 @@ func TestMirrorGetsItsBordersAndABlockedBucketOnlyByAPromotion(t *testing.T) {
 		}))
 	})
 }
+
+func TestOpenWithALimitedCertificateOutlivesItsSession(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newSite(t, 0)
+		s.write("f", 1)
+		cfg, wire := s.c.Access("limited")
+		cfg.Keys, cfg.OpTimeout, cfg.RestAfter = s.certificate(), 2*time.Minute, -1
+		fs := must(client.Dial(t.Context(), cfg))
+		defer fs.Close()
+		time.AfterFunc(time.Minute, wire.Outage(true))
+		must(fs.Open(t.Context(), root, must(s.fs.Stat(t.Context(), "/top/f")).Ino, uint32(os.O_RDONLY))).Release()
+	})
+}

@@ -360,7 +360,7 @@ func (c *cluster) healthy() error {
 			up++
 		}
 	}
-	if st.Health != "ok" || voters != len(c.masters) || up != len(c.servers()) || st.Orphans > 0 {
+	if st.Health != "ok" || voters != len(c.masters) || up != len(c.servers()) || st.Orphans > 0 && !c.gates {
 		var why []string
 		for _, r := range st.Reasons {
 			why = append(why, r.Code+": "+r.Message)

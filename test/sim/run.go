@@ -33,6 +33,7 @@ type run struct {
 	groups   uint32        // placement groups at the start, which are split while the programs work; 0: the default
 	zones    int           // of the chunk servers; 0: none
 	rests    bool          // the leader packs small chunks as seldom as by default, so many of them stay
+	gates    bool          // removed folders may stay as orphans, to protect their old versions
 	disks    int           // of each chunk server; 0: one
 	pace     time.Duration // programs pause so long after each call
 	log      lines

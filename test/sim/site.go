@@ -27,7 +27,7 @@ const SiteClients = 2
 
 // NewSite starts a cluster. When the test ends, it checks that the rows of all masters are sound and equal.
 func NewSite(t *testing.T, seed uint64) *Site {
-	b := &badDay{run: &run{t: t, seed: seed, secured: true, ending: true, layout: dfs.DefaultLayout, length: 5 * time.Second, mu: make(turn, 1)}}
+	b := &badDay{run: &run{t: t, seed: seed, secured: true, ending: true, gates: true, layout: dfs.DefaultLayout, length: 5 * time.Second, mu: make(turn, 1)}}
 	b.rng, b.logger = b.fork(30), newLogger(&b.log)
 	b.model, b.witness, b.supervisor = newModel(b.run), &witness{run: b.run}, b.newSupervisor()
 	b.cluster = b.newCluster(3, 3, 10*time.Second)
@@ -76,7 +76,7 @@ func (s *Site) Suffer() {
 	} else {
 		s.fail()
 	}
-	if b.chores.Wait(); !b.cluster.until("health", healTimeout, askEvery, b.heeded()) || b.failed() {
+	if b.chores.Wait(); !b.cluster.until("health", curedWithin, askEvery, b.heeded()) || b.failed() {
 		b.t.Fail()
 	}
 }
