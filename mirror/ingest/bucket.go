@@ -196,7 +196,7 @@ func (w *keyWalk) enter(ctx context.Context, in *entry, prefix, part string, fir
 	}
 	if err := f.describe(ctx); isFatal(err) {
 		return err
-	} else if err != nil && !errors.Is(err, errGone) {
+	} else if err != nil {
 		f.e.lacks = append(f.e.lacks, fmt.Errorf("its metadata: %w", err))
 	}
 	w.open = append(w.open, level{entry: f.e, prefix: prefix})

@@ -42,6 +42,12 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case query.Has("versions"):
 		fmt.Fprintf(w, "<ListVersionsResult><Version><Key>in/old</Key><IsLatest>%v</IsLatest></Version></ListVersionsResult>", s.objects["old"] == "")
 		return
+	case query.Has("continuation-token") && s.objects["more"] == "page":
+		fmt.Fprint(w, "<html><body>Please sign in</body></html>")
+		return
+	case key == "missing":
+		w.WriteHeader(http.StatusNotFound)
+		return
 	case query.Has("continuation-token"), key == "denied":
 		w.WriteHeader(http.StatusForbidden)
 		return
@@ -96,11 +102,13 @@ func namesObjects(r *rig) {
 }
 
 func survivesABadServer(r *rig) {
-	r.serve(map[string]string{"denied": "x", "locked": "x", "old": "x", "public": "x", "rangeless": random(100_000), "replaced": "x", "rotten": "x", "slash/": "x"})
-	r.run(".", "denied", "locked", "public", "rangeless", "replaced", "rotten", "slash")
+	r.serve(map[string]string{"denied": "x", "locked": "x", "missing": "x", "old": "x", "public": "x", "rangeless": random(100_000), "replaced": "x", "rotten": "x", "slash/": "x"})
+	r.run(".", "denied", "locked", "missing", "public", "rangeless", "replaced", "rotten", "slash")
 	r.is(r.names(""), "[locked old public slash]")
-	r.serve(map[string]string{"more": "x"})
-	r.spec.Delete = true
-	r.is(r.try() != nil, true)
-	r.is(r.names(""), "[locked old public slash]")
+	for _, more := range []string{"denied", "page"} {
+		r.serve(map[string]string{"more": more})
+		r.spec.Delete = true
+		r.is(r.try() != nil, true)
+		r.is(r.names(""), "[locked old public slash]")
+	}
 }

@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	errGone    = errors.New("it was removed after the listing") // so the copy lacks nothing
+	errGone    = errors.New("the source lists it, but then does not find it: run the import again")
 	errChanged = errors.New("it has changed during the import: run that again")
 )
 

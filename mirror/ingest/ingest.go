@@ -141,8 +141,6 @@ func (j *job) source(from origin) tree.Source {
 				j.lose(e.path, err)
 			}
 			switch {
-			case errors.Is(e.err, errGone):
-				return nil
 			case e.err != nil && (e.path == "." && e.Kind == tree.Enter || isFatal(e.err)):
 				return e.err
 			case e.err != nil:

@@ -1,11 +1,14 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/xml"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -69,7 +72,7 @@ func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, er
 		Secure:     u.Scheme == "https",
 		Region:     l.Region,
 		MaxRetries: attempts,
-		Transport: &http.Transport{
+		Transport: onlyS3{&http.Transport{
 			Proxy: http.ProxyFromEnvironment,
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, address)
@@ -82,8 +85,41 @@ func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, er
 			MaxIdleConnsPerHost: 64,
 			IdleConnTimeout:     stall / 2,
 			DisableCompression:  true, // an object with Content-Encoding must come as it is stored
-		},
+		}},
 	})
+}
+
+// onlyS3 refuses the page of a proxy or an error that comes with status 200. The client would take it for the end of a listing, or
+// for a stored object.
+type onlyS3 struct{ http.RoundTripper }
+
+func (t onlyS3) RoundTrip(req *http.Request) (*http.Response, error) {
+	answer, err := t.RoundTripper.RoundTrip(req)
+	if err != nil || answer.StatusCode != http.StatusOK {
+		return answer, err
+	}
+	right := req.Method != http.MethodPut || answer.Header.Get("ETag") != "" || req.ContentLength == 0
+	if q := req.URL.Query(); q.Has("list-type") || q.Has("versions") {
+		var head bytes.Buffer
+		right = strings.HasPrefix(firstElement(io.TeeReader(io.LimitReader(answer.Body, 1<<20), &head)), "List")
+		answer.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.MultiReader(&head, answer.Body), answer.Body}
+	}
+	if !right {
+		return nil, errors.Join(errors.New("the answer has status 200, but is not what S3 sends: is a proxy in between?"), answer.Body.Close())
+	}
+	return answer, nil
+}
+
+func firstElement(r io.Reader) string {
+	for d := xml.NewDecoder(r); ; {
+		token, err := d.RawToken()
+		if start, is := token.(xml.StartElement); is || err != nil {
+			return start.Name.Local
+		}
+	}
 }
 
 // stallConn fails when nothing moves. A write also extends the read that waits for the answer meanwhile.

@@ -57,6 +57,7 @@ func fakeBucket() http.HandlerFunc {
 		switch key := strings.TrimPrefix(r.URL.Path, "/vault/"); {
 		case r.Method == http.MethodPut:
 			objects[key], _ = io.ReadAll(r.Body)
+			w.Header().Set("ETag", `"0"`)
 		case r.Method == http.MethodDelete:
 			delete(objects, key)
 			w.WriteHeader(http.StatusNoContent)
