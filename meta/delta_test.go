@@ -51,10 +51,10 @@ func (h *history) flat(v View, dir dfs.Ino, at string, excluded [][]byte, into m
 }
 
 // changes reads all pages of a delta.
-func changes(v View, req *mirrorpb.DeltaRequest, limits delta.Limits) (all []*mirrorpb.Change, guided bool, err error) {
+func changes(view func() View, req *mirrorpb.DeltaRequest, limits delta.Limits) (all []*mirrorpb.Change, guided bool, err error) {
 	p := delta.New(delta.Key{Top: dfs.Ino(req.Top), From: req.From, To: req.To}, func() error { return nil })
 	for {
-		page, err := p.Page(v, delta.Caller{}, req, limits)
+		page, err := p.Page(view(), delta.Caller{}, req, limits)
 		if err != nil {
 			return nil, false, err
 		}
@@ -134,7 +134,13 @@ func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 	if h.rng.IntN(3) == 0 {
 		req.Exclude = [][]byte{[]byte(h.name()), []byte("/" + h.name() + "/" + h.name())}[h.rng.IntN(2):]
 	}
-	list, guided, err := changes(v, req, delta.Limits{Bytes: 1 + h.rng.IntN(400), Names: 1 + h.rng.IntN(9), Extents: 1 + h.rng.IntN(3)})
+	swept := func() View { // a sweep moves rows of the index between two pages
+		if h.rng.IntN(8) == 0 {
+			h.own(&Sweep{})
+		}
+		return h.view()
+	}
+	list, guided, err := changes(swept, req, delta.Limits{Bytes: 1 + h.rng.IntN(400), Names: 1 + h.rng.IntN(9), Extents: 1 + h.rng.IntN(3)})
 	base, want := h.flat(v.At(from), top, "/", req.Exclude, map[string]copied{}), h.flat(v.At(to), top, "/", req.Exclude, map[string]copied{})
 	if errors.Is(err, dfs.ENOENT) && len(want) == 0 || errors.Is(err, ErrLeftOut) && len(want)*len(base) == 0 {
 		return false
@@ -232,7 +238,7 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 		rows, v, from := 0, h.view(), last
 		last = h.own(&PutSnapshot{Name: what, By: "admin"}).Token
 		v.Rows = countedRows{v.Rows, &rows}
-		list, _, err := changes(v, &mirrorpb.DeltaRequest{Top: uint64(dfs.RootIno), From: from, To: last, Content: true}, delta.Limits{Bytes: 1 << 20, Names: 1 << 20, Extents: 100})
+		list, _, err := changes(func() View { return v }, &mirrorpb.DeltaRequest{Top: uint64(dfs.RootIno), From: from, To: last, Content: true}, delta.Limits{Bytes: 1 << 20, Names: 1 << 20, Extents: 100})
 		if t.Logf("%s: %d rows", what, rows); err != nil || len(list) != wantChanges || rows > mostRows {
 			t.Errorf("%s: %d changes from %d rows, want %d from at most %d: %v", what, len(list), rows, wantChanges, mostRows, err)
 		}

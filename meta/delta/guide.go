@@ -204,6 +204,9 @@ func (s *scout) leftOut() error {
 		then, thenErr := s.from.LeavesOut(area)
 		later, laterErr := s.to.LeavesOut(area)
 		if err = cmp.Or(thenErr, laterErr); err == nil && (then || later) {
+			if a, _ := s.now.AreaRow(area.Area); a != nil && !a.Whole { // hard links may give it names anywhere
+				return errUnguided
+			}
 			err = s.reachArea(area.Area)
 		}
 	}

@@ -3,6 +3,7 @@ package delta
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"dfs"
 	"dfs/meta"
@@ -77,10 +78,35 @@ func (p *Pair) Page(now meta.View, who Caller, req *mirrorpb.DeltaRequest, limit
 		p.scouted, p.indexed = true, features.Indexed
 	}
 	w.out.Purges, w.out.Shown = features.Indexed, uint64(shown)
+	w.out.Replaced = !req.Content && req.After == nil && p.From != 0 && p.replaced(now.At(p.From), now.At(p.To), top.in)
 	if err = w.top(top); err != nil && !errors.Is(err, errFull) {
 		return nil, err
 	}
 	return w.out, nil
+}
+
+// replaced reports whether another inode had the path of a folder, as far up as both snapshots reach.
+func (p *Pair) replaced(from, to meta.View, top *row.Inode) bool {
+	var names []string
+	start, depth := top.Ino, 0
+	for in := top; in != nil && in.Ino != dfs.RootIno && len(names) < dfs.PathMax; {
+		at, _ := p.nameOfFolder(to, in) // the walk meets a true failure too
+		if at.name == "" {
+			break
+		}
+		names = append(names, at.name)
+		if was, _ := from.InodeRow(at.Folder); was != nil {
+			start, depth = at.Folder, len(names)
+		}
+		in, _ = to.InodeRow(at.Folder)
+	}
+	for _, name := range slices.Backward(names[:depth]) {
+		a, err := from.Lookup(dfs.Cred{}, start, name)
+		if start = a.Ino; err != nil {
+			return false
+		}
+	}
+	return start != top.Ino
 }
 
 // open returns the view that a caller has of a snapshot. The top is nil if it did not exist then.

@@ -65,16 +65,23 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		parent, r.from = nil, 0
 	}
 	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
-	if r.backup = w.state.Backup; err != nil || d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
+	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove
+	if r.backup = w.state.Backup; err != nil || same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
 		return err
+	}
+	tags := append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number))
+	if r.ClosedAbove {
+		tags = append(tags, restic.PrivateTag)
 	}
 	return w.transfer(ctx, w.home, d, "copying", snapshot.Options{Settings: r.Settings}, func(records tree.Source) error {
 		// restic forget groups by host and path, so the host must not depend on where the daemon runs.
 		made, _, err := w.repo.Backup(ctx, records, restic.Options{
 			Parent: parent, Time: time.Unix(0, r.to.TimeNanos), Path: string(r.Path), Host: fmt.Sprintf("dfs-%016x", r.Origin.Cluster),
-			Tags: append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number)),
+			Tags: tags,
 		})
-		r.changed, r.backup = true, made.ID.String()
+		if r.changed, r.backup, w.state.Note = true, made.ID.String(), ""; w.repo.KeepsLocks() {
+			w.state.Note = "each round leaves a lock behind, which stops 'restic prune': let the key delete below locks/"
+		}
 		return err
 	})
 }

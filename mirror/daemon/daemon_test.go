@@ -132,6 +132,9 @@ func TestPurgeHidesNoChange(t *testing.T) {
 				t.Errorf("notes: %q", reply.Notes)
 			}
 		}
+		if wrong := target.verify(id); !strings.Contains(wrong, "a purge") || target.warns("MIRROR_DIFFERS") {
+			t.Errorf("the verification says %q", wrong)
+		}
 		target.has(target.now(id).Snapshot, source.tree(0))
 	})
 }

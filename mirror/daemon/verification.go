@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -107,7 +108,13 @@ func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.S
 			return cmp.Or(w.pace(ctx, n), slow.Wait(ctx, time.Now(), max(n, 64<<10), func() int64 { return slowRate }))
 		}
 	}
-	return w.source.read(ctx, func(fs *client.FS) error { return verify.Compare(ctx, fs, all.Top(), copied, o) })
+	err = w.source.read(ctx, func(fs *client.FS) error { return verify.Compare(ctx, fs, all.Top(), copied, o) })
+	if d, differs := errors.AsType[*verify.Difference](err); differs && d.What == verify.Surplus {
+		if now, failure := w.source.delta(ctx, folder, base, base, nil); failure == nil && now.Purged() {
+			return fmt.Errorf("a purge has changed the snapshot of the last round: run 'dfs %s now' first", w.copy.Noun())
+		}
+	}
+	return err
 }
 
 func (w *worker) endVerification(ctx context.Context, err error) {

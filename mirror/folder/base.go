@@ -76,6 +76,10 @@ func (w *writer) asInBase(ctx context.Context, at place, ino dfs.Ino) (bool, err
 
 // moveDir brings a folder of the base to its name. All folders above are in place, so it cannot be one of them.
 func (w *writer) moveDir(ctx context.Context, d *dir) error {
+	if d.attr.IsDir() && d.in.base != 0 && d.record.Base == path.Join(d.in.record.Base, d.name) {
+		d.base = d.attr.Ino.In(w.Base.Slot()) // it has not moved. A lookup in a snapshot would cost as much as its depth
+		return nil
+	}
 	base, parent, err := w.findBase(ctx, d.in, d.record)
 	ino := base.Ino.Real()
 	if d.base = base.Ino; err != nil || d.attr.Ino == ino {

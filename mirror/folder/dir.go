@@ -156,6 +156,8 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 		}
 		if errors.Is(err, errKept) {
 			kept, err = true, nil
+		} else if errors.Is(err, dfs.ENOENT) && !a.IsDir() { // the leader removes an object by itself when a file gets its usual name
+			err = nil
 		}
 		return cmp.Or(err, ctx.Err())
 	})

@@ -59,6 +59,7 @@ type job struct {
 
 	skipped map[string]bool
 	going   []string // the last name that was counted as removed, and such folders above it
+	private bool     // a folder above the source keeps some users out
 	unsure  bool     // the source may have names that the job does not know
 
 	mu       sync.Mutex
@@ -75,6 +76,8 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 	open := openLocal
 	if strings.HasPrefix(string(j.Source), "s3://") {
 		open = openBucket
+	} else {
+		j.private = isBelowClosed(string(j.Source)) && !j.targetIsClosed(ctx)
 	}
 	from, err := open(ctx, j)
 	if err != nil {

@@ -79,6 +79,7 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	b.note("from %s", describe(b.snapshot))
+	b.private = slices.Contains(b.snapshot.Tags, restic.PrivateTag) && !b.targetIsClosed(ctx)
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)
 		b.note("it has excluded %q, which stays as it is", never)

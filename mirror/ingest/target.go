@@ -43,7 +43,7 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
 			owner, mode = root, 0o700
 			j.note("created the folder %q above the target, for root only", j.missing[0])
-		} else if len(j.Only) > 0 { // nor whom the folders above it in the backup did
+		} else if len(j.Only) > 0 || j.private && len(j.Password) > 0 { // nor whom the folders above it in the backup did
 			mode = 0o700
 		}
 		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], mode); err != nil {
@@ -80,7 +80,22 @@ func (j *job) keepClosed(top *entry) {
 		j.note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
 		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
 		top.Xattrs = slices.DeleteFunc(top.Xattrs, func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL })
+	} else if j.private && top.Mode&0o001 != 0 {
+		j.note("a folder above the source keeps some users out, but all can enter the target: close it, unless that is meant")
 	}
+}
+
+// targetIsClosed reports whether the target, or a folder above it, keeps some users out.
+func (j *job) targetIsClosed(ctx context.Context) bool {
+	for at := j.top; at.Mode&0o011 == 0o011; {
+		list, err := j.fs.ReadDir(ctx, root, at.Ino, 0, 1, false)
+		if err != nil || at.Ino == j.fs.Root() {
+			return false
+		} else if at, err = j.fs.GetAttr(ctx, list.Parent); err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // within reports whether a folder of dfs is another one, or below it.

@@ -1,6 +1,7 @@
 package restic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"dfs/internal/wait"
+	"dfs/mirror/store"
 )
 
 const (
@@ -66,6 +68,9 @@ func (r *Repo) lock(ctx context.Context) (*lock, error) {
 	if err := r.checkPresent(ctx); err != nil {
 		return nil, err
 	}
+	if keys, err := r.list(ctx, keysDir); err != nil || len(keys) == 0 { // this process still has its key, but no restore would
+		return nil, cmp.Or(err, fmt.Errorf("%s has lost its folder %s, without which nothing can be restored: bring it back, or use a new repository", r.store, keysDir))
+	}
 	l := &lock{repo: r, written: time.Now()}
 	var err error
 	if l.id, err = r.saveLock(ctx, l.written); err == nil {
@@ -89,20 +94,25 @@ func (r *Repo) saveLock(ctx context.Context, now time.Time) (ID, error) {
 	return r.save(ctx, locksDir, lockFile{Time: now, Host: host, User: program, PID: os.Getpid(), PIDSpace: new(pidSpace())})
 }
 
-func (r *Repo) removeLock(ctx context.Context, id ID) {
+func (r *Repo) removeLock(ctx context.Context, id ID) (removed bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	if r.store.Remove(ctx, id.in(locksDir)) == nil {
+	err := r.store.Remove(ctx, id.in(locksDir))
+	if r.keepsLocks.Store(errors.Is(err, store.ErrDenied)); err == nil {
 		r.oldLocks.Delete(id)
 	} else {
 		r.oldLocks.Store(id, true)
 	}
+	return err == nil
 }
+
+// KeepsLocks reports whether the store has denied the last removal of a lock.
+func (r *Repo) KeepsLocks() bool { return r.keepsLocks.Load() }
 
 // checkOtherLocks honours an exclusive lock of any age: a prune on a suspended machine may go on.
 func (r *Repo) checkOtherLocks(ctx context.Context, own ID) error {
 	const listingsMax = 10
-	seen := map[ID]bool{own: true}
+	seen, removes := map[ID]bool{own: true}, true
 	for range listingsMax {
 		ids, err := r.list(ctx, locksDir)
 		if err != nil {
@@ -114,7 +124,10 @@ func (r *Repo) checkOtherLocks(ctx context.Context, own ID) error {
 				continue
 			}
 			seen[id] = true
-			_, old := r.oldLocks.Load(id)
+			if _, old := r.oldLocks.Load(id); old {
+				removes = removes && r.removeLock(ctx, id)
+				continue
+			}
 			var f lockFile
 			switch err := r.load(ctx, locksDir, id, &f); {
 			case errors.Is(err, fs.ErrNotExist):
@@ -124,7 +137,7 @@ func (r *Repo) checkOtherLocks(ctx context.Context, own ID) error {
 			case f.Exclusive:
 				return fmt.Errorf("%s: %w by process %d on %q, last seen at %s; if that has ended, run 'restic unlock'",
 					r.store, ErrLocked, f.PID, f.Host, f.Time.Format(time.RFC3339))
-			case old || f.abandoned():
+			case f.abandoned():
 				r.removeLock(ctx, id)
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"io/fs"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -93,9 +94,10 @@ type Repo struct {
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
 
-	snapshots sync.Map // Snapshot by ID
-	zeroIDs   sync.Map // by length
-	oldLocks  sync.Map // the IDs of own locks that could not be removed
+	snapshots  sync.Map // Snapshot by ID
+	zeroIDs    sync.Map // by length
+	keepsLocks atomic.Bool
+	oldLocks   sync.Map // the IDs of own locks that could not be removed
 
 	loading chan struct{} // a mutex for index, held while files are loaded
 	index   *index

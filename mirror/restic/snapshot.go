@@ -21,6 +21,9 @@ type Snapshot struct {
 	Tags []string
 }
 
+// PrivateTag marks the backup of a folder that a folder above it keeps from some users.
+const PrivateTag = "dfs-private"
+
 type snapshotFile struct {
 	Time    time.Time `json:"time"`
 	Parent  ID        `json:"parent,omitzero"`

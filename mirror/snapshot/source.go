@@ -54,6 +54,9 @@ func (d *Delta) Empty() bool {
 	return d.first.Next == nil && len(d.first.Changes) == 2 && d.first.Changes[0].OnlyLeads()
 }
 
+// Purged reports whether a purge may have taken files out of the second snapshot.
+func (d *Delta) Purged() bool { return d.first.Purges > d.req.To }
+
 // Identity is the same for deltas of one cluster that have the same records.
 func (d *Delta) Identity() string {
 	return fmt.Sprintf("%d %d %d %q %d", d.req.Top, d.req.From, d.req.To, d.req.Exclude, d.first.Purges)

@@ -22,6 +22,9 @@ type Difference struct{ Path, What string }
 
 func (d *Difference) Error() string { return fmt.Sprintf("%.200q: %s", d.Path, d.What) }
 
+// Surplus is the difference of a name that the original lacks.
+const Surplus = "only the copy has it"
+
 // Options says how to compare.
 type Options struct {
 	Exclude [][]byte
@@ -79,7 +82,7 @@ func (c *comparer) take(ctx context.Context, r *tree.Record) (err error) {
 		in.names = append(in.names, maphash.String(c.seed, r.Name))
 		f.Attr, err = c.fs.Lookup(ctx, root, in.Ino, r.Name)
 	}
-	what := "only the copy has it"
+	what := Surplus
 	if err == nil {
 		what, err = c.differs(ctx, f.Attr, r)
 	}

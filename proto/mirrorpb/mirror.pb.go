@@ -522,9 +522,10 @@ func (x *Cursor) GetOff() uint64 {
 type DeltaReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	Next          *Cursor                `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`      // missing: the end
-	Purges        uint64                 `protobuf:"varint,3,opt,name=purges,proto3" json:"purges,omitempty"` // while this stays the same, a request gets the same changes again
-	Shown         uint64                 `protobuf:"varint,4,opt,name=shown,proto3" json:"shown,omitempty"`   // the number of the top in the snapshot "to"
+	Next          *Cursor                `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`          // missing: the end
+	Purges        uint64                 `protobuf:"varint,3,opt,name=purges,proto3" json:"purges,omitempty"`     // while this stays the same, a request gets the same changes again
+	Shown         uint64                 `protobuf:"varint,4,opt,name=shown,proto3" json:"shown,omitempty"`       // the number of the top in the snapshot "to"
+	Replaced      bool                   `protobuf:"varint,5,opt,name=replaced,proto3" json:"replaced,omitempty"` // of a first page without content: the top's path leads to something else in "from"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -585,6 +586,13 @@ func (x *DeltaReply) GetShown() uint64 {
 		return x.Shown
 	}
 	return 0
+}
+
+func (x *DeltaReply) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
 }
 
 // Change is a name that differs. Changes come depth first, from the ENTER of the top to its LEAVE.
@@ -3172,13 +3180,14 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06ranges\x18\a \x01(\bR\x06ranges\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
-	"\x03off\x18\x02 \x01(\x04R\x03off\"\x96\x01\n" +
+	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +
 	"\n" +
 	"DeltaReply\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.dfs.mirror.v1.ChangeR\achanges\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.dfs.mirror.v1.CursorR\x04next\x12\x16\n" +
 	"\x06purges\x18\x03 \x01(\x04R\x06purges\x12\x14\n" +
-	"\x05shown\x18\x04 \x01(\x04R\x05shown\"\xa1\a\n" +
+	"\x05shown\x18\x04 \x01(\x04R\x05shown\x12\x1a\n" +
+	"\breplaced\x18\x05 \x01(\bR\breplaced\"\xa1\a\n" +
 	"\x06Change\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.dfs.mirror.v1.Change.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +

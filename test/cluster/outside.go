@@ -7,6 +7,7 @@ import (
 
 	"dfs/auth"
 	"dfs/client"
+	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
 	"dfs/proto/authpb"
 )
@@ -68,4 +69,10 @@ func (c *Cluster) metric(name string) (sum float64) {
 		}
 	}
 	return sum
+}
+
+// Folder returns where a master has its data.
+func (c *Cluster) Folder(master string) (disk.FS, string) {
+	m, _ := c.find(master)
+	return m.fs, m.dir
 }

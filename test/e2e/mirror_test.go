@@ -52,6 +52,10 @@ END
 		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
 		dfs status | grep BACKUP_DIFFERS
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
+		env+`mkdir -p ann/mail; chmod 700 ann; dfs backup add ann/mail $V/mail --password-file pw
+		for to in open ann/again; do dfs backup restore $V/mail $to --password-file pw; done; test "$(stat -c %a open ann/again | xargs)" = "700 755"
+		dfs snapshot create swap; mv ann/mail ann/old; mv ann/again ann/mail; dfs diff ann/old --since swap; `+failsWith("dfs diff ann/mail --since swap", "something else")+
+			`rm -r ann; mkdir -p ann/mail; `+failsWith("dfs diff ann/mail --since swap", "something else"),
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
 	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,

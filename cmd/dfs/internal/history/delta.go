@@ -43,7 +43,8 @@ removed folder is one line. Paths are relative to the folder.
 
 Any user can compare two snapshots, and sees the folders that the user may list in them. Only
 an admin can compare with the present, since that takes a snapshot for a moment. If a folder
-could not be compared, its line says "unknown", and the command exits with 1.`,
+could not be compared, its line says "unknown", and the command exits with 1.
+The snapshot for-diff-... of a killed run stays until a run a day later, or until you remove it.`,
 		Example: `  dfs diff /mnt/dfs/site --since monday
   dfs diff /mnt/dfs/db --since before-upgrade --until 14:05 --ranges -o json`,
 		Args: cobra.ExactArgs(1),
@@ -134,6 +135,8 @@ func (d *differ) list(ctx context.Context, v deltaView) error {
 		page, err := d.page(ctx)
 		if errors.Is(err, syscall.ESTALE) {
 			err = errors.New("a snapshot was removed or purged meanwhile")
+		} else if page.GetReplaced() {
+			err = fmt.Errorf("in %s, something else had the path of this folder: compare the folder above it, or use 'dfs snapshot diff'", v.From)
 		}
 		if err == nil {
 			d.req.After, err = page.Next, p.print(page.Changes)

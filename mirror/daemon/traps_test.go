@@ -1,0 +1,120 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/virtualtime"
+	"dfs/meta/masterdir"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+// A file with so many extents gives them to an orphan, so no old row shows the truncation.
+func TestTruncationOfAScatteredFileArrives(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		const extents = 5000
+		f := must(source.fs.OpenPath(ctx, root, "/top/small", uint32(os.O_RDWR), 0))
+		defer f.Release()
+		for i := range int64(extents) {
+			must(f.Write(ctx, []byte("x"), 2*i))
+		}
+		target.now(id)
+		must(f.SetAttr(ctx, root, client.SetAttr{Size: new(uint64)}))
+		must(f.Write(ctx, []byte("behind a hole"), 2*extents))
+		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}
+
+func TestRoundOutlivesTheChunksThatItBeganWith(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, two := t.Context(), must(dfs.ParseLayout("copies=2"))
+		source.c.AddChunkServer()
+		source.c.WaitHealthy()
+		for i := range 10 {
+			source.write(fmt.Sprint(i), 50<<10)
+		}
+		target.follow(source, false, 20<<10)
+		target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
+		check(source.fs.SetPolicy(ctx, root, dfs.RootIno, two))
+		for i := range 10 {
+			must(source.fs.Convert(ctx, must(source.fs.Stat(ctx, fmt.Sprint("/top/", i))).Ino, two, func(uint64) {}))
+		}
+		for _, name := range []string{"chunk-1", "chunk-2"} { // the leader would wait for longer
+			for _, chunk := range source.c.ChunkServer(name).Store().Chunks() {
+				if chunk.Layout() != two {
+					check(source.c.ChunkServer(name).Store().Delete(chunk))
+				}
+			}
+		}
+		if s := target.await(id, "end", func(c *mirrorpb.Copy) bool { return c.State.Tried.Rounds == c.Orders.Rounds }).State; s.Error != "" {
+			t.Fatal(s.Error)
+		}
+		for i := range 10 {
+			name := fmt.Sprint("/top/", i)
+			if string(must(source.fs.ReadFile(ctx, root, name))) != string(must(target.fs.ReadFile(ctx, root, name))) {
+				t.Errorf("%s differs", name)
+			}
+		}
+	})
+}
+
+func TestHardLinkOverAnOlderBorderIsNamedAndNotDropped(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s, ctx := newSite(t, 12), t.Context()
+		other := must(s.fs.MkdirAll(ctx, root, "/other", 0o755))
+		s.write("linked", 10)
+		must(s.fs.Link(ctx, root, must(s.fs.Stat(ctx, "/top/linked")).Ino, other.Ino, "f"))
+		check(s.fs.Sync(ctx))
+		for _, folder := range []uint64{uint64(other.Ino), s.top} {
+			for !must(callAdmin(ctx, s.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: folder, BytesMax: new(int64(1 << 30))})).Ready {
+				time.Sleep(time.Second)
+			}
+		}
+		s.start()
+		s.fails(s.backUp("secret"), `"linked"`)
+	})
+}
+
+func TestRestoredSourceStopsItsMirrorAndWarns(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		time.Sleep(time.Second)
+		source.c.Kill("master-1")
+		survivor := must(masterdir.OpenSurvivor(source.c.Folder("master-1")))
+		_, err := survivor.Recover(time.Hour, "test")
+		check(errors.Join(err, survivor.Close()))
+		source.c.Restart("master-1")
+		time.Sleep(30 * time.Second)
+		if target.fails(id, "was restored"); !source.warns("MIRROR_LATE") {
+			t.Error("the source does not say that the restore may have undone a demotion")
+		}
+		target.order(id, mirrorpb.ControlRequest_ACCEPT)
+		if target.has(target.now(id).Snapshot, source.tree(0)); source.warns("MIRROR_LATE") {
+			t.Error("the warning stays")
+		}
+	})
+}
+
+func TestSilentMountOfTheSourceStopsNoRound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		cfg, wire := source.c.Access("silent")
+		fs := must(client.Dial(t.Context(), cfg))
+		defer fs.Close()
+		source.write("new", 10)
+		f := must(fs.OpenPath(t.Context(), root, "/top/small", uint32(os.O_RDWR), 0))
+		defer f.Release()
+		must(f.Write(t.Context(), []byte("unsent"), 0))
+		defer wire.Outage(true)()
+		began := time.Now()
+		if s := target.now(id); time.Since(began) > 15*time.Second || !strings.Contains(target.tree(s.Snapshot), `"new"`) {
+			t.Errorf("after %v: %v", time.Since(began), s)
+		}
+	})
+}
