@@ -227,6 +227,9 @@ func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint3
 	}
 	c.key.CompareAndSwap(0, r.Key) // before the backlog can answer
 	c.small = h.Space() <= zeroFor
+	if isFull(h) {
+		s.spread.stream(c, end+h.Space() <= dfs.ChunkBytes)
+	}
 	if state = written; s.postpone(c, h, r, done) {
 		state = postponed
 	} else if err := c.writeNow(file, h, r.Data); err != nil {
@@ -336,7 +339,7 @@ func (c *fragment) write(file disk.File, h record.Header, data []byte) error {
 	block := headPage(h)
 	defer pages.Put(block)
 	if began := time.Now(); isFull(h) && c.volume.direct.pay(began) {
-		err := file.WriteDirect(int64(h.Offset), *block, data)
+		err := file.WriteDirect(int64(h.Offset), inPages(nil, *block, data)...)
 		c.volume.direct.note(began, time.Now())
 		return err
 	}

@@ -65,8 +65,19 @@ func (b *backlog) await() {
 	}
 }
 
-// isFull reports whether a record is a part of a stream, in whole pages.
-func isFull(h record.Header) bool { return h.RecordLen == dfs.RecordBytes && h.Len%dfs.PageBytes == 0 }
+// isFull reports whether a record is a part of a stream.
+func isFull(h record.Header) bool { return h.RecordLen == dfs.RecordBytes }
+
+// inPages appends the parts of a record for a direct write, which takes only whole pages. Fragments of ec=3+2 end within one.
+func inPages(parts [][]byte, head, data []byte) [][]byte {
+	whole := len(data) &^ (dfs.PageBytes - 1)
+	if parts = append(parts, head, data[:whole]); whole == len(data) {
+		return parts
+	}
+	last := make([]byte, dfs.PageBytes)
+	copy(last, data[whole:])
+	return append(parts, last)
+}
 
 // postpone puts the next record into the backlog if it can. It then takes over its Release and done. The caller has acquired the file.
 //
@@ -121,7 +132,7 @@ func writeLent(file disk.File, id dfs.ChunkID, records []lentRecord) error {
 		if err := writeMark(file, id, r.mark); err != nil {
 			return err
 		}
-		parts = append(parts, *r.head, r.data)
+		parts = inPages(parts, *r.head, r.data)
 	}
 	return file.WriteDirect(int64(records[0].off), parts...)
 }

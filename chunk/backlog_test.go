@@ -53,7 +53,7 @@ func (l *lender) send(n int) {
 		answer := make(chan error, 1)
 		l.sent, l.answers = append(l.sent, l.next), append(l.answers, answer)
 		l.store.Submit(lend(l.next, &l.held), func(_ uint32, err error) { answer <- err })
-		l.next.Offset += uint32(dfs.RecordSpace(dfs.RecordBytes))
+		l.next.Offset += uint32(dfs.RecordSpace(len(l.next.Data)))
 	}
 }
 

@@ -66,43 +66,49 @@ func (s *Store) Reclaim(id dfs.ChunkID, end uint32, live []Span) (freed int64, e
 	}
 	c.holed.Add(1)
 	defer c.holed.Add(1)
-	for _, d := range dead {
-		n, err := c.hole(file, d)
-		if err != nil {
-			return freed, fmt.Errorf("chunk %s: hole from %d to %d: %w", id, d.From, d.To, verdict(err))
-		}
-		freed += n
+	if freed, err = c.makeHoles(file, dead); err != nil {
+		return 0, fmt.Errorf("chunk %s: %w", id, verdict(err))
 	}
 	s.heads.Drop(id)
 	return freed, nil
 }
 
-// hole makes one hole of a span of whole records and holes. It also makes existing holes again, because a
-// crash may have come after the block was written and before the space was freed.
-func (c *fragment) hole(file disk.File, d Span) (freed int64, err error) {
-	end := d.From
-	err = c.eachHeader(file, d, func(h record.Header) {
-		if end += h.Space(); h.Hole == 0 {
-			freed += int64(h.Space())
+// makeHoles makes a hole of each span of whole records and holes, with one sync for all. It also makes existing holes again,
+// because a crash may have come after the block was written and before the space was freed.
+func (c *fragment) makeHoles(file disk.File, dead []Span) (freed int64, err error) {
+	if len(dead) == 0 {
+		return 0, nil
+	}
+	for _, d := range dead {
+		end := d.From
+		err = c.eachHeader(file, d, func(h record.Header) {
+			if end += h.Space(); h.Hole == 0 {
+				freed += int64(h.Space())
+			}
+		})
+		if err == nil && end != d.To {
+			err = fmt.Errorf("its last record ends at %d: %w", end, dfs.EINVAL)
 		}
-	})
-	if err != nil {
-		return 0, err
+		if err != nil {
+			return 0, fmt.Errorf("hole from %d to %d: %w", d.From, d.To, err)
+		}
 	}
-	if end != d.To {
-		return 0, fmt.Errorf("its last record ends at %d: %w", end, dfs.EINVAL)
-	}
-	if _, err := file.WriteAt(record.EncodeHole(record.Header{Chunk: c.id, Fragment: c.fragment, Offset: d.From, Hole: d.To - d.From}), int64(d.From)); err != nil {
-		return 0, err
+	for _, d := range dead {
+		if _, err := file.WriteAt(record.EncodeHole(record.Header{Chunk: c.id, Fragment: c.fragment, Offset: d.From, Hole: d.To - d.From}), int64(d.From)); err != nil {
+			return 0, err
+		}
 	}
 	if err := file.Sync(); err != nil {
 		return 0, err
 	}
-	err = file.Punch(int64(d.From)+dfs.PageBytes, int64(d.To-d.From)-dfs.PageBytes)
-	if errors.Is(err, syscall.EOPNOTSUPP) {
-		return 0, nil // no space, but no harm
+	for _, d := range dead {
+		if err := file.Punch(int64(d.From)+dfs.PageBytes, int64(d.To-d.From)-dfs.PageBytes); errors.Is(err, syscall.EOPNOTSUPP) {
+			return 0, nil // no space, but no harm
+		} else if err != nil {
+			return 0, err
+		}
 	}
-	return freed, err
+	return freed, nil
 }
 
 // eachHeader calls fn for the records and holes that begin in a span.

@@ -1,7 +1,9 @@
 package chunk
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -17,9 +19,52 @@ const stalledAfter = 2 * time.Second
 
 // spread deals new chunks to the disks in turn, in proportion to their free space. So all disks work at once, and all
 // are full at the same time. If the emptiest disk got all, the server would write at the speed of one disk.
+// A disk with more streams than another gives up its turn, and makes up for it later.
 type spread struct {
-	mu     sync.Mutex
-	credit map[*volume]int64 // grows by a disk's free MiB at each choice, and falls by those of all disks when it is chosen
+	mu      sync.Mutex
+	credit  map[*volume]int64 // grows by a disk's free MiB at each choice, and falls by those of all disks when it is chosen
+	streams map[dfs.ChunkID]streaming
+}
+
+// streaming is where and when a chunk got its last full record.
+type streaming struct {
+	volume *volume
+	at     time.Time
+}
+
+// Bounds of the choice by streams.
+const (
+	streamIdle = time.Second // without a record ends a stream
+	spreadLead = 4           // chunks that a disk may get before its turn
+)
+
+// stream notes a full record. more says that the chunk has room for another.
+func (p *spread) stream(c *fragment, more bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streams == nil {
+		p.streams = map[dfs.ChunkID]streaming{}
+	}
+	if p.streams[c.id] = (streaming{c.volume, time.Now()}); !more {
+		delete(p.streams, c.id)
+	}
+}
+
+// leastBusyLocked returns the disk with the fewest streams, of those that are not too far ahead. total is the credit of one turn.
+//
+// +checklocks:p.mu
+func (p *spread) leastBusyLocked(volumes []*volume, next *volume, total int64) *volume {
+	loads := map[*volume]int{}
+	for _, s := range p.streams {
+		loads[s.volume]++
+	}
+	due := p.credit[next]
+	for _, v := range volumes {
+		if due-p.credit[v] < spreadLead*total && cmp.Or(cmp.Compare(loads[v], loads[next]), cmp.Compare(p.credit[next], p.credit[v])) < 0 {
+			next = v
+		}
+	}
+	return next
 }
 
 // choose returns the data folder for a new chunk.
@@ -30,7 +75,9 @@ func (p *spread) choose(volumes []*volume) (*volume, error) {
 		p.credit = map[*volume]int64{}
 	}
 	var next, emptiest *volume
+	var roomy []*volume
 	var total int64
+	maps.DeleteFunc(p.streams, func(_ dfs.ChunkID, s streaming) bool { return time.Since(s.at) >= streamIdle })
 	stalled := func(v *volume) bool { _, _, d := v.fs.Longest(time.Now()); return d >= stalledAfter }
 	if brisk := slices.DeleteFunc(slices.Clone(volumes), stalled); slices.ContainsFunc(brisk, func(v *volume) bool { return v.works() && v.spare() >= dfs.ChunkBytes }) {
 		volumes = brisk
@@ -47,13 +94,14 @@ func (p *spread) choose(volumes []*volume) (*volume, error) {
 			continue
 		}
 		p.credit[v] += spare >> 20
-		total += spare >> 20
+		total, roomy = total+spare>>20, append(roomy, v)
 		if next == nil || p.credit[v] > p.credit[next] {
 			next = v
 		}
 	}
 	switch {
 	case next != nil:
+		next = p.leastBusyLocked(roomy, next, total)
 		p.credit[next] -= total
 		return next, nil
 	case emptiest != nil:

@@ -28,6 +28,8 @@ const (
 	reserveMax   = 1 << 30     // bytes, if no reserve is configured
 	systemPart   = 6           // or a sixth of a system disk: a kubelet evicts pods when less than 15 % is free
 	reservePart  = 20          // the reserve is a twentieth of the disk then
+	headsEach    = 32 << 20    // bytes of cached record headers for each disk, which cover 25 GiB
+	headsMax     = 128 << 20
 	markFor      = time.Second // Close spends at most this on scan marks, see markAll
 )
 
@@ -130,6 +132,7 @@ func Open(cfg Config) (*Store, error) {
 	for i, v := range s.volumes {
 		v.index = uint16(i)
 	}
+	s.heads.Max = min(len(s.volumes)*headsEach, headsMax)
 	if err := s.start(); err != nil {
 		s.unlock()
 		return nil, err

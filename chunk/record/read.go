@@ -17,9 +17,11 @@ type Piece struct {
 	Record   uint32 // where the record begins in the fragment file, bytes
 	Off      uint32 // in the record's payload in this fragment, bytes
 	Len      uint32 // bytes
+
+	Unchecked bool // the caller compares the pages with their checksums
 }
 
-// Pages is a run of whole pages of a record's payload, checked.
+// Pages is a run of whole pages of a record's payload.
 type Pages struct {
 	Off  uint32   // of Data in the payload: a multiple of the page size
 	CRCs []uint32 // of each page
@@ -44,8 +46,7 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 		return Pages{}, fmt.Errorf("%d bytes of a record at %d: %w", p.Len, p.Record, dfs.EINVAL)
 	}
 	h, ok := cache.get(p.Chunk, p.Record)
-	if !ok {
-		prefetch(file, p)
+	if prefetch(file, p, !ok); !ok {
 		block := blocks.Get().(*[]byte)
 		defer blocks.Put(block)
 		n, err := file.ReadAt(*block, int64(p.Record))
@@ -71,12 +72,27 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 	return readPages(file, h, p, buf)
 }
 
-// prefetch lets the disk read a piece of a large record while it reads the header. Whole records are parts of a stream, which
-// the kernel reads ahead by itself.
-func prefetch(file io.ReaderAt, p Piece) {
-	if f, can := file.(interface{ Prefetch(off, n int64) }); can && p.Off+p.Len > dfs.PageBytes && p.Len < dfs.FragmentBytes {
-		f.Prefetch(int64(p.Record)+dfs.PageBytes+int64(p.Off), int64(p.Len))
+// exactBytes is the size of a piece from which on the kernel must not read ahead. The client does that itself, and takes the next
+// records from another copy.
+const exactBytes = 64 << 10
+
+// prefetch requests the pages of a piece from the disk, together with the head if that is needed. A read that finds its pages
+// requested starts no read-ahead.
+func prefetch(file io.ReaderAt, p Piece, head bool) {
+	f, can := file.(interface{ Prefetch(off, n int64) })
+	if !can || p.Off+p.Len <= dfs.PageBytes || !head && p.Len < exactBytes {
+		return
 	}
+	from := int64(p.Record) + dfs.PageBytes + int64(p.Off)
+	to := from + int64(min(p.Len, dfs.FragmentBytes))
+	switch {
+	case !head || p.Len < exactBytes:
+	case p.Off < dfs.PageBytes:
+		from = int64(p.Record)
+	default:
+		f.Prefetch(int64(p.Record), dfs.PageBytes)
+	}
+	f.Prefetch(from, to-from)
 }
 
 // insideHole reports whether an offset lies behind the first block of a hole. block has the page at that offset, and is scratch
@@ -118,6 +134,9 @@ func readPages(file io.ReaderAt, h Header, p Piece, buf []byte) (Pages, error) {
 		return Pages{}, err
 	}
 	out := Pages{Off: from, CRCs: h.CRCs[first : int(first)+dfs.Pages(len(buf))], Data: buf}
+	if p.Unchecked {
+		return out, nil
+	}
 	if err := dfs.CheckPages(from, buf, out.CRCs); err != nil {
 		return Pages{}, fmt.Errorf("record at %d: %w", p.Record, err)
 	}
@@ -134,12 +153,14 @@ func ReadHeader(file io.ReaderAt, off uint32, block []byte) (Header, error) {
 	return Decode(block[:n], off)
 }
 
-// headBytesMax limits the memory of a Cache.
+// headBytesMax limits the memory of a Cache, unless it has a larger Max.
 const headBytesMax = 8 << 20
 
 // Cache keeps the headers of recently read records. A read in the middle of a large record then costs one
 // access to the disk. Records never change, so the headers stay valid.
 type Cache struct {
+	Max int // bytes; set before the first read
+
 	mu    sync.Mutex
 	lru   order.List[*Header] // the oldest first
 	index map[dfs.ChunkID]map[uint32]*order.Place
@@ -175,7 +196,7 @@ func (c *Cache) put(id dfs.ChunkID, h Header) {
 	}
 	records[h.Offset] = c.lru.PushBack(&h)
 	c.bytes += headCost(&h)
-	for c.bytes > headBytesMax {
+	for c.bytes > max(c.Max, headBytesMax) {
 		c.removeLocked(c.lru.Front())
 	}
 }

@@ -90,6 +90,7 @@ func (st *stream) receive(ctx context.Context) error {
 
 // reply sends a reply, and ends its append. A client that gets no reply finds out by itself.
 func (st *stream) reply(r *chunkpb.AppendReply) {
+	r.Disks = uint32(len(st.server.cfg.Dirs))
 	st.sendMu.Lock()
 	_ = st.out.Send(r)
 	st.sendMu.Unlock()

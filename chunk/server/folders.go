@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
 
 	"dfs/chunk"
 	"dfs/internal/disk"
+	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
 )
 
@@ -114,6 +116,8 @@ func (s *Server) openStore() (err error) {
 	if s.store, err = chunk.Open(cfg); err != nil || list == nil {
 		return err
 	}
+	table, _ := mountinfo.Read() // without it no type is known
+	warnOfFolders(s.logger, s.store.Dirs(), table)
 	b, err := json.Marshal(list)
 	if err == nil {
 		err = s.writeToAll(mountsFile, b)
@@ -122,6 +126,18 @@ func (s *Server) openStore() (err error) {
 		s.logger.Warn("the mount points of the data folders cannot be noted", "err", err)
 	}
 	return nil
+}
+
+// warnOfFolders names data folders whose space is not what it seems.
+func warnOfFolders(logger *slog.Logger, dirs []string, table []mountinfo.Mount) {
+	for _, dir := range dirs {
+		if kind := machine.Unsuited(mountinfo.Resolve(dir), table); kind != "" {
+			logger.Warn("data folder is not on ext4 or XFS: overwritten and removed data may keep its space", "dir", dir, "type", kind)
+		}
+	}
+	if a, b := machine.SharedDisk(dirs); a != "" {
+		logger.Warn("two data folders are on one disk, whose space counts twice: is each disk mounted?", "dir", a, "other", b)
+	}
 }
 
 // writeToAll gives a small file to each data folder, so that the server can lose any disk. One folder is enough.

@@ -49,7 +49,7 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 	}
 	s.busy.note(time.Now())
 	p := record.Piece{
-		Chunk: dfs.ChunkID(req.Chunk), Fragment: req.Fragment, Record: req.Record, Off: req.Off, Len: req.Len,
+		Chunk: dfs.ChunkID(req.Chunk), Fragment: req.Fragment, Record: req.Record, Off: req.Off, Len: req.Len, Unchecked: req.Unchecked,
 	}
 	disk, err := s.store.DiskOf(p.Chunk)
 	if err != nil { // the read would hang

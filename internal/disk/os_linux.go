@@ -52,8 +52,18 @@ func (f *osFile) Allocate(off, n int64) error {
 	return err
 }
 
+// prefetchMin is what the kernel reads for one advice at least, by default. It drops what exceeds both the device's largest request
+// and its read-ahead.
+const prefetchMin = 128 << 10
+
 func (f *osFile) Prefetch(off, n int64) {
-	_ = f.control("prefetch", func(fd int) error { return unix.Fadvise(fd, off, n, unix.FADV_WILLNEED) }) // the read reports errors
+	_ = f.control("prefetch", func(fd int) error { // the read reports errors
+		err := unix.Fadvise(fd, off, n, unix.FADV_WILLNEED)
+		for done := int64(prefetchMin); done < n && err == nil; done += prefetchMin {
+			err = unix.Fadvise(fd, off+done, min(n-done, prefetchMin), unix.FADV_WILLNEED)
+		}
+		return err
+	})
 }
 
 func (f *osFile) Evict() (gone bool, err error) {

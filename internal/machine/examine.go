@@ -91,6 +91,17 @@ func poolOf(dir string, device uint64, table []mountinfo.Mount) string {
 	return fmt.Sprint(device)
 }
 
+// Unsuited returns the type of a folder's file system if chunks do not belong there, and else "". Those of containers and trials
+// pass. btrfs keeps an extent while any part of it is in use, so holes free almost nothing.
+func Unsuited(dir string, table []mountinfo.Mount) string {
+	switch on := mountUnder(dir, table); on.Type {
+	case "ext4", "xfs", "overlay", "tmpfs":
+		return ""
+	default:
+		return on.Type
+	}
+}
+
 // SharedDisk returns two folders that are on one disk; empty if there are none.
 func SharedDisk(dirs []string) (a, b string) {
 	table, _ := mountinfo.Read() // without it the devices decide

@@ -225,6 +225,7 @@ type AppendReply struct {
 	Failed        uint64                 `protobuf:"fixed64,5,opt,name=failed,proto3" json:"failed,omitempty"`                           // chain: the server that failed; 0: this one
 	DiskNanos     int64                  `protobuf:"varint,6,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`     // how long this server's disk took, for dfs trace
 	HopNanos      []int64                `protobuf:"varint,7,rep,packed,name=hop_nanos,json=hopNanos,proto3" json:"hop_nanos,omitempty"` // chain: the same of the later servers
+	Disks         uint32                 `protobuf:"varint,8,opt,name=disks,proto3" json:"disks,omitempty"`                              // data folders of this server; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +309,13 @@ func (x *AppendReply) GetHopNanos() []int64 {
 	return nil
 }
 
+func (x *AppendReply) GetDisks() uint32 {
+	if x != nil {
+		return x.Disks
+	}
+	return 0
+}
+
 type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -316,8 +324,9 @@ type ReadRequest struct {
 	Off           uint32                 `protobuf:"varint,4,opt,name=off,proto3" json:"off,omitempty"`       // in the record's payload in this fragment, bytes
 	Len           uint32                 `protobuf:"varint,5,opt,name=len,proto3" json:"len,omitempty"`
 	Cluster       uint64                 `protobuf:"fixed64,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Ino           uint64                 `protobuf:"varint,7,opt,name=ino,proto3" json:"ino,omitempty"` // from a mount that is limited to an area: the file that has the bytes
-	At            uint64                 `protobuf:"varint,8,opt,name=at,proto3" json:"at,omitempty"`   // their offset in the file
+	Ino           uint64                 `protobuf:"varint,7,opt,name=ino,proto3" json:"ino,omitempty"`             // from a mount that is limited to an area: the file that has the bytes
+	At            uint64                 `protobuf:"varint,8,opt,name=at,proto3" json:"at,omitempty"`               // their offset in the file
+	Unchecked     bool                   `protobuf:"varint,9,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // the server need not compare the checksums: the client does, and asks again without this after a mismatch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +415,13 @@ func (x *ReadRequest) GetAt() uint64 {
 		return x.At
 	}
 	return 0
+}
+
+func (x *ReadRequest) GetUnchecked() bool {
+	if x != nil {
+		return x.Unchecked
+	}
+	return false
 }
 
 type ReadReply struct {
@@ -2576,7 +2592,7 @@ const file_chunk_proto_rawDesc = "" +
 	" \x03(\v2\x11.dfs.chunk.v1.HopR\aforward\x12\x18\n" +
 	"\aintents\x18\v \x01(\fR\aintents\x12\x10\n" +
 	"\x03key\x18\x0e \x01(\x06R\x03key\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\fR\x04data\"\xaf\x01\n" +
+	"\x04data\x18\x0f \x01(\fR\x04data\"\xc5\x01\n" +
 	"\vAppendReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x14\n" +
@@ -2585,7 +2601,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x06failed\x18\x05 \x01(\x06R\x06failed\x12\x1d\n" +
 	"\n" +
 	"disk_nanos\x18\x06 \x01(\x03R\tdiskNanos\x12\x1b\n" +
-	"\thop_nanos\x18\a \x03(\x03R\bhopNanos\"\xb7\x01\n" +
+	"\thop_nanos\x18\a \x03(\x03R\bhopNanos\x12\x14\n" +
+	"\x05disks\x18\b \x01(\rR\x05disks\"\xd5\x01\n" +
 	"\vReadRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x16\n" +
@@ -2594,7 +2611,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x03len\x18\x05 \x01(\rR\x03len\x12\x18\n" +
 	"\acluster\x18\x06 \x01(\x06R\acluster\x12\x10\n" +
 	"\x03ino\x18\a \x01(\x04R\x03ino\x12\x0e\n" +
-	"\x02at\x18\b \x01(\x04R\x02at\"\x90\x01\n" +
+	"\x02at\x18\b \x01(\x04R\x02at\x12\x1c\n" +
+	"\tunchecked\x18\t \x01(\bR\tunchecked\"\x90\x01\n" +
 	"\tReadReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x10\n" +

@@ -91,7 +91,7 @@ var table = []row{
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn internal/order"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
-	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait internal/pace"},
+	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/machine internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait internal/pace"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
 	{"client", ". internal/openfile internal/heuristic internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/internal/life", "client/journal internal/activity internal/clock internal/wait"},
