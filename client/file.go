@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/fetch"
 	"dfs/client/internal/predict"
 )
 
@@ -46,7 +47,7 @@ type File struct {
 	lockLosses uint64 // locks.Lost.Losses at its open or its last lock; in.mu guards it
 
 	mu              sync.Mutex
-	ahead           predict.ReadAhead
+	ahead           fetch.Reader
 	reported        uint64 // lost writes up to this one were reported by fsync
 	reportedByClose uint64 // and up to this one by a close of a descriptor
 }
@@ -113,6 +114,7 @@ func (f *File) Release() {
 	if f.flags&flagAccess != flagRead {
 		f.EndWrite()
 	}
+	f.in.fs.fetcher.Forget(&f.ahead)
 	f.unlockFile()
 	f.in.closed(f.flags)
 	f.in.release()

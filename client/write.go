@@ -238,29 +238,21 @@ func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *ap
 	in.data.KillSuid = in.data.KillSuid || kill
 	d, end := &in.data.Dirty, off+int64(n)
 	in.noteDirty(off, end)
-	if len(d.Segs) > segmentsMax || in.fs.memory.Over() && d.Bytes >= dfs.RecordBytes {
-		in.submitLocked()
-		return n, true, first
-	}
 	// Submit each block of the file as soon as it is whole, while the program writes on.
-	lo, hi := off-off%dfs.RecordBytes, end-end%dfs.RecordBytes
-	if lo >= hi {
-		return n, false, first
+	lo, hi, had := off-off%dfs.RecordBytes, end-end%dfs.RecordBytes, d.Bytes
+	if lo < hi {
+		in.submitSomeLocked(func(i int) bool { return d.Segs[i].Off >= lo && d.Segs[i].End() <= hi })
 	}
-	whole, had := false, d.Bytes
-	in.submitSomeLocked(func(i int) bool {
-		s := &in.data.Dirty.Segs[i]
-		is := s.Off >= lo && s.End() <= hi
-		whole = whole || is
-		return is
-	})
 	if had-d.Bytes >= dfs.RecordBytes {
 		d.Stream = hi
 		if d.Bytes == end-hi { // only bytes of this write are left, so flushAged need not cut the stream
 			in.data.Since = time.Now()
 		}
 	}
-	return n, whole, first
+	if len(d.Segs) > segmentsMax || in.fs.memory.Over() && d.Bytes >= dfs.RecordBytes {
+		in.submitLocked()
+	}
+	return n, d.Bytes < had, first
 }
 
 var _ appender.Owner = (*inode)(nil)

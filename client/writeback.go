@@ -109,9 +109,12 @@ func (in *inode) reported(err error) error {
 	return err
 }
 
-// awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees.
+// awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees. If enough are on their way
+// already, it only waits: a flush would cut the blocks of streams into small records.
 func (fs *FS) awaitMemory(ctx context.Context) {
-	fs.flushAll()
+	if fs.app.UnderWay() <= fs.memory.InUse()/4 {
+		fs.flushAll()
+	}
 	fs.awaitCommit(ctx)
 }
 

@@ -11,7 +11,7 @@ func (f *File) NewAnchor(layout dfs.Layout) (stamp uint64) {
 	a := f.a
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if l := a.queues[layout]; f.stamp != 0 || l == nil || l.chunk == nil || l.chunk.committed == 0 || !a.takesIntents(layout) {
+	if l := a.queueLocked(layout).lanes[0]; f.stamp != 0 || l.chunk == nil || l.chunk.committed == 0 || !a.takesIntents(layout) {
 		return 0
 	}
 	a.stamps++

@@ -19,14 +19,16 @@ import (
 
 // Bounds of an appender.
 const (
-	windowBytes   = 16 << 20  // of records of one layout that have no answer yet
-	windowRecords = 64        // the same, in records
-	gatherBelow   = 128 << 10 // less than this waits to be packed while gatherRecords have no answer yet
+	windowBytes   = 16 << 20        // of records of one lane that have no answer yet
+	windowRecords = 64              // the same, in records
+	windowTime    = time.Second / 4 // what the servers store in this time may double windowBytes: a hard disk then syncs less often
+	gatherBelow   = 128 << 10       // less than this waits to be packed while gatherRecords have no answer yet
 	gatherRecords = 2
 	bigPiece      = 256 << 10 // a piece from this size on is a record of its own, and is not copied
 
-	commitPieces = 2048 // in one Commit
-	commitsMax   = 2    // Commits under way: the leader works on one while the reply to the other is on its way
+	commitPieces = 2048    // in one Commit
+	commitBytes  = 8 << 20 // of later lanes start a Commit: at their rate, lazyDelay would tie up the write buffer
+	commitsMax   = 2       // Commits under way: the leader works on one while the reply to the other is on its way
 
 	idsLow = 16  // request more chunk numbers when so few are left
 	idsMax = 512 // keep so many numbers whose servers do not fit now
@@ -132,6 +134,7 @@ type Piece struct {
 	Spare int
 
 	file  *File
+	lane  *lane
 	seq   uint64
 	state pieceState // +checklocks:file.a.mu
 	rec   *record    // in states sent, ready and committing
@@ -171,6 +174,7 @@ type File struct {
 	next    uint64    // +checklocks:a.mu — sequence of the next piece, from 1
 	done    uint64    // +checklocks:a.mu — pieces up to this are committed or have failed
 	changed wait.News // done grows, a Commit has ended or the layout is full
+	stream  stream    // guarded by a.mu
 	listed  bool      // +checklocks:a.mu — in a.ready
 
 	tracked bool          // +checklocks:a.mu — its records carry intents
@@ -227,6 +231,8 @@ type Appender struct {
 	ids      []uint64        // chunk numbers, oldest first
 	granting bool            // a request for more is under way
 	queues   map[dfs.Layout]*layoutQueue
+	lanes    []*lane            // of all queues
+	disks    map[dfs.NodeID]int // of the servers that have answered
 	chains   chains
 	links    map[linkKey]*link
 	suspects map[dfs.NodeID]*suspect
@@ -238,6 +244,7 @@ type Appender struct {
 	ready    []*File                  // whose first piece is ready
 	stale    int                      // Batches refused as stale since the last success
 	stamps   uint64                   // counts pieces
+	spread   int                      // bytes that later lanes have stored since the last Batch
 	lazy     bool                     // a Commit is due in a moment
 	alone    int                      // so many Commits have one file each, to find the file that is refused
 	stats    Stats
@@ -269,7 +276,7 @@ func New(cfg Config) *Appender {
 		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(), commitTurn: make(chan struct{}, 1),
 		queues: map[dfs.Layout]*layoutQueue{}, links: map[linkKey]*link{},
 		files: map[*File]struct{}{}, suspects: map[dfs.NodeID]*suspect{}, full: map[dfs.NodeID]time.Time{},
-		paces: map[dfs.NodeID]*pace{}, retried: map[dfs.NodeID]time.Time{},
+		disks: map[dfs.NodeID]int{}, paces: map[dfs.NodeID]*pace{}, retried: map[dfs.NodeID]time.Time{},
 	}
 	a.wg.Go(a.pumpLoop)
 	for range commitsMax {
@@ -304,7 +311,7 @@ func (a *Appender) Close() error {
 func (a *Appender) Seal() {
 	a.mu.Lock()
 	chunks := slices.Clone(a.closing)
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if l.chunk != nil {
 			chunks = append(chunks, l.chunk)
 			l.chunk = nil
@@ -353,7 +360,8 @@ func (f *File) Submit(pieces ...*Piece) uint64 {
 		f.next++
 		f.stamp = p.stamp
 		f.pieces = append(f.pieces, p)
-		l := a.queueLocked(p.Layout)
+		l := a.laneLocked(p)
+		p.lane = l
 		l.queue = append(l.queue, p)
 		l.queuedBytes += len(p.Data)
 	}
@@ -439,9 +447,13 @@ func (f *File) discardLocked() (report func()) {
 	if n == 0 {
 		return nil
 	}
+	if n < len(f.pieces) && f.pieces[n].seq <= f.unwanted { // it is in another chunk, and must not be committed behind a gap
+		f.doomLocked(f.unwanted, f.discard)
+		return nil
+	}
 	gone, err := slices.Clone(f.pieces[:n]), f.discard
 	for _, p := range gone {
-		f.a.queues[p.Layout].drop(p)
+		p.lane.drop(p)
 		p.releaseOwed()
 		p.state = discarded
 	}
@@ -494,7 +506,7 @@ func (a *Appender) Full(l dfs.Layout) bool {
 func (a *Appender) trouble() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if l.trouble != "" && len(l.queue) > 0 {
 			return l.trouble
 		}
@@ -516,7 +528,7 @@ func (a *Appender) SetMap(m *dfs.ClusterMap) {
 	}
 	a.cluster = m
 	a.mapNews.Wake()
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		l.failures, l.retryAt = 0, time.Time{}
 		if l.chunk != nil {
 			a.refitLocked(l.chunk)
@@ -549,7 +561,7 @@ func (a *Appender) Reset(session dfs.SessionID) {
 		a.breakLocked(c)
 	}
 	a.closing = nil // the masters have sealed them with their session
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if l.chunk != nil {
 			a.breakLocked(l.chunk)
 		}

@@ -195,3 +195,24 @@ func TestOnlyFullServersMeanNoRoom(t *testing.T) {
 		a.mu.Unlock()
 	}
 }
+
+// A piece in another lane is on disk while the one before it fails. It must neither be committed behind the gap, nor stay for ever.
+func TestPieceThatHasOvertakenAFailedOneFailsToo(t *testing.T) {
+	for name, fail := range map[string]func(*File, error){"discard": (*File).Discard, "doom": func(f *File, err error) { f.Doom(err) }} {
+		a := &Appender{queues: map[dfs.Layout]*layoutQueue{}, files: map[*File]struct{}{}, commit: wait.NewKick()}
+		o, c := &callback{}, &chunk{uncommitted: 1}
+		f := a.NewFile(1, o)
+		for range 2 {
+			f.Submit(&Piece{Data: []byte{1}, Buffer: NewBuffer(nil, nil), Layout: dfs.DefaultLayout})
+		}
+		a.mu.Lock()
+		second := f.pieces[1]
+		second.lane.drop(second)
+		second.state, second.rec = ready, &record{chunk: c}
+		a.mu.Unlock()
+		fail(f, dfs.EIO)
+		if a.wg.Wait(); o.failed != 2 || c.uncommitted != 0 || !a.Empty() {
+			t.Errorf("%s: %d of 2 pieces have failed, and %d keep their chunk open", name, o.failed, c.uncommitted)
+		}
+	}
+}

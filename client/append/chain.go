@@ -23,11 +23,9 @@ const (
 
 // chains decides whether records go down a chain. Appender.mu guards it.
 type chains struct {
-	streak    int       // bytes of large records since a small one has had a chunk for itself
-	off       time.Time // no chain begins before
-	times     int       // how often that has happened in a row
-	late      int       // answers in a row for which one disk was far slower than the rest
-	lateSince time.Time
+	streak int       // bytes of large records since a small one has had a chunk for itself
+	off    time.Time // no chain begins before
+	times  int       // how often that has happened in a row
 }
 
 // routeLocked chooses the way of the next record of a chunk. It reports false if the record must wait. The way changes
@@ -36,7 +34,7 @@ type chains struct {
 // +checklocks:a.mu
 func (a *Appender) routeLocked(c *chunk, length int) bool {
 	ch, large := &a.chains, length >= bigPiece
-	wanted := large && ch.streak >= chainAfter && c.chain != nil && !time.Now().Before(ch.off)
+	wanted := large && (ch.streak >= chainAfter || !c.lane.isFirst()) && c.chain != nil && !time.Now().Before(ch.off)
 	switch {
 	case len(c.records) == 0:
 		if c.chained = wanted; !large {
@@ -79,7 +77,10 @@ func (a *Appender) chainLocked(c *chunk) []*chunkpb.Hop {
 // +checklocks:a.mu
 func (a *Appender) unchainLocked(reason string) {
 	ch, now := &a.chains, time.Now()
-	if ch.late = 0; now.Before(ch.off) {
+	for _, l := range a.lanes {
+		l.late = 0
+	}
+	if now.Before(ch.off) {
 		return
 	}
 	if now.Sub(ch.off) > asideMax {
@@ -102,12 +103,12 @@ func (a *Appender) chainAnsweredLocked(r *record, reply *chunkpb.AppendReply) bo
 	}
 	disks := append(reply.HopNanos, reply.DiskNanos)
 	slowest, fastest := time.Duration(slices.Max(disks)), time.Duration(slices.Min(disks))
-	ch := &a.chains
+	l := r.chunk.lane
 	if r.disk = slowest; slowest < max(lateFactor*fastest, lateMin) {
-		ch.late = 0
-	} else if ch.late++; ch.late == 1 {
-		ch.lateSince = r.at
-	} else if ch.late >= lateLeast && time.Since(ch.lateSince) >= lateSpan {
+		l.late = 0
+	} else if l.late++; l.late == 1 {
+		l.lateSince = r.at
+	} else if l.late >= lateLeast && time.Since(l.lateSince) >= lateSpan {
 		a.unchainLocked("one of its disks is slow")
 		a.retireLocked(r.chunk)
 	}

@@ -19,7 +19,7 @@ type chunk struct {
 	session dfs.SessionID
 	epoch   dfs.Epoch // of the map that named the servers
 	era     uint64    // of its links, see eraRecords
-	queue   *layoutQueue
+	lane    *lane
 	servers []dfs.NodeID // by position; 0: none
 	addrs   []string
 	chain   []*chunkpb.Hop // all servers, in the order of a chain; nil: the chunk takes none
@@ -133,7 +133,7 @@ func (a *Appender) fitLocked(layout dfs.Layout, acting []dfs.NodeID, now time.Ti
 // false if there is none now; the appender tries again when that changes.
 //
 // +checklocks:a.mu
-func (a *Appender) openLocked(l *layoutQueue, least int) bool {
+func (a *Appender) openLocked(l *lane, least int) bool {
 	now := time.Now()
 	if now.Before(l.retryAt) || now.Before(l.fullUntil) {
 		return false
@@ -163,7 +163,7 @@ func (a *Appender) openLocked(l *layoutQueue, least int) bool {
 		}
 	}
 	c := &chunk{
-		id: id, session: a.session, epoch: a.cluster.Epoch, era: a.stats.Records / eraRecords, queue: l,
+		id: id, session: a.session, epoch: a.cluster.Epoch, era: a.stats.Records / eraRecords, lane: l,
 		servers: servers, end: dfs.FirstRecord, acked: dfs.FirstRecord, used: now,
 	}
 	c.retry, c.chain = a.retryLocked(c, now), a.chainLocked(c)
@@ -210,21 +210,25 @@ func (a *Appender) chooseLocked(layout dfs.Layout, now time.Time) (index int, se
 }
 
 // bestLocked returns the number with the most servers, among those whose groups are no worse than
-// worst.
+// worst. It prefers servers that other lanes use least. The numbers that it passes over come later, so each group keeps its share.
 //
 // +checklocks:a.mu
 func (a *Appender) bestLocked(layout dfs.Layout, now time.Time, worst unfit) (index int, servers []dfs.NodeID) {
 	index = -1
-	most := 0
+	most, least, loads := 0, 0, a.loadsLocked(layout)
 	for i, seq := range a.ids {
 		acting := a.cluster.ActingOf(dfs.MakeChunkID(layout, seq))
 		if a.fitLocked(layout, acting, now) > worst {
 			continue
 		}
-		if up := count(acting); up > most {
-			index, servers, most = i, acting, up
+		load := 0
+		for _, id := range acting {
+			load += loads[id] * loads[id]
 		}
-		if most == layout.Width() {
+		if up := count(acting); up > most || up == most && load < least {
+			index, servers, most, least = i, acting, up, load
+		}
+		if most == layout.Width() && least == 0 {
 			break
 		}
 	}
@@ -265,7 +269,7 @@ func count(acting []dfs.NodeID) int {
 // room, or servers are down.
 //
 // +checklocks:a.mu
-func (a *Appender) stuckLocked(l *layoutQueue, now time.Time) {
+func (a *Appender) stuckLocked(l *lane, now time.Time) {
 	groups := 0
 	var seen [noRoom + 1]int
 	for pg, acting := range a.cluster.Acting {
@@ -317,7 +321,7 @@ func (a *Appender) obstacleLocked(layout dfs.Layout, acting []dfs.NodeID, now ti
 // tooFewLocked requests other numbers if some group has at least so many servers that fit. Else it refuses the pieces.
 //
 // +checklocks:a.mu
-func (a *Appender) tooFewLocked(l *layoutQueue, least int, now time.Time) {
+func (a *Appender) tooFewLocked(l *lane, least int, now time.Time) {
 	for pg, acting := range a.cluster.Acting {
 		if pg.Layout() == l.layout && count(acting) >= least && a.fitLocked(l.layout, acting, now) == fits {
 			a.stuckLocked(l, now)
@@ -331,9 +335,13 @@ func (a *Appender) tooFewLocked(l *layoutQueue, least int, now time.Time) {
 // refuseLocked reports an error to all callers that wait for pieces of a layout.
 //
 // +checklocks:a.mu
-func (a *Appender) refuseLocked(l *layoutQueue, now time.Time, err error) {
+func (a *Appender) refuseLocked(l *lane, now time.Time, err error) {
 	l.fullUntil, l.refusal = now.Add(fullPause), err
-	for _, p := range slices.Clone(l.queue) {
+	var waiting []*Piece
+	for _, each := range l.lanes {
+		waiting = append(waiting, each.queue...)
+	}
+	for _, p := range waiting {
 		if f := p.file; p == f.pieces[0] && !p.acked { // fsync has promised the bytes of an acknowledged piece
 			if report := f.discardLocked(); report != nil {
 				a.wg.Go(report)
@@ -378,8 +386,8 @@ func (a *Appender) retireLocked(c *chunk) {
 		return
 	}
 	c.over, c.overSince = true, time.Now()
-	if c.queue.chunk == c {
-		c.queue.chunk = nil
+	if c.lane.chunk == c {
+		c.lane.chunk = nil
 	}
 	if c.session == a.session { // else the masters have sealed it with its session
 		a.closing = append(a.closing, c)
@@ -396,8 +404,8 @@ func (a *Appender) breakLocked(c *chunk) {
 	var again []*Piece
 	for _, r := range c.records {
 		r.dead = true
-		c.queue.records--
-		c.queue.bytes -= r.length
+		c.lane.records--
+		c.lane.bytes -= r.length
 		again = append(again, r.pieces...)
 	}
 	c.records = nil
@@ -430,7 +438,7 @@ func (a *Appender) failedLocked(c *chunk) {
 		return
 	}
 	a.breakLocked(c)
-	l := c.queue
+	l := c.lane
 	l.failures++
 	if l.failures > 1 {
 		l.retryAt = time.Now().Add(cool(l.failures - 1))

@@ -74,6 +74,7 @@ func (a *Appender) collect() *gathered {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	g := &gathered{batch: &Batch{Session: a.session, Lazy: true}, taken: map[*chunk]int{}}
+	a.spread = 0
 	a.chooseFilesLocked(g)
 	if len(a.files) == 0 {
 		a.alone = 0

@@ -2,7 +2,7 @@
 // leading master.
 //
 // A Piece is a run of bytes of one file. The appender packs pieces of many files into one record,
-// and appends that to the session's open chunk of their layout. It encodes the record in fragments,
+// and appends that to an open chunk of their layout (lane.go). It encodes the record in fragments,
 // and sends them to all servers of the chunk's acting set at once, over one stream for each server.
 // When all of them have the record on disk, the extents of its pieces go to the leader in one
 // Commit, together with those of all other files that are ready. While a Commit is under way, the

@@ -143,7 +143,7 @@ func (a *Appender) dueLocked(f *File) {
 	if f.tracked {
 		mayWait = a.durableLocked(f, f.pieces[0].seq)
 	}
-	if !mayWait || len(f.awaited) > 0 && f.writtenLocked(slices.Min(f.awaited)) {
+	if !mayWait || a.spread >= commitBytes || len(f.awaited) > 0 && f.writtenLocked(slices.Min(f.awaited)) {
 		a.commit.Wake()
 		return
 	}
@@ -168,7 +168,7 @@ func (a *Appender) dueLocked(f *File) {
 //
 // +checklocks:a.mu
 func (a *Appender) addIntentsLocked(r *record) {
-	if !a.takesIntents(r.chunk.queue.layout) {
+	if !a.takesIntents(r.chunk.lane.layout) {
 		return
 	}
 	list := make([]dfs.Intent, 0, len(r.pieces))
@@ -185,7 +185,7 @@ func (a *Appender) addIntentsLocked(r *record) {
 		return
 	}
 	b := dfs.AppendIntents(nil, list)
-	if len(b) > dfs.IntentRoom(r.chunk.queue.layout.FragmentLen(r.length)) {
+	if len(b) > dfs.IntentRoom(r.chunk.lane.layout.FragmentLen(r.length)) {
 		return
 	}
 	r.intents = b
@@ -218,16 +218,22 @@ func (f *File) Doom(err error) (lost bool) {
 	a := f.a
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	f.doomed, f.doom, f.mark = f.next-1, err, 0
+	f.doomLocked(f.next-1, err)
+	return slices.ContainsFunc(f.pieces, func(p *Piece) bool { return !p.acked })
+}
+
+// doomLocked makes the pieces up to seq fail.
+//
+// +checklocks:f.a.mu
+func (f *File) doomLocked(seq uint64, err error) {
+	f.doomed, f.doom, f.mark = max(f.doomed, seq), err, 0
 	for _, p := range f.pieces {
-		lost = lost || !p.acked
-		if p.state == queued {
-			a.queues[p.Layout].drop(p)
+		if p.state == queued && p.seq <= seq {
+			p.lane.drop(p)
 			p.state = doomed
 		}
 	}
-	a.failLocked(f)
-	return lost
+	f.a.failLocked(f)
 }
 
 // doomedLocked removes the pieces that have to fail from those that are to be written again.
@@ -257,8 +263,16 @@ func (a *Appender) doomedLocked(pieces []*Piece) []*Piece {
 // +checklocks:a.mu
 func (a *Appender) failLocked(f *File) {
 	n := 0
-	for n < len(f.pieces) && f.pieces[n].state == doomed {
-		n++
+	for ; n < len(f.pieces); n++ {
+		p := f.pieces[n]
+		if n > 0 && p.state == ready && p.seq <= f.doomed { // it has overtaken a doomed piece, so no Batch will take it
+			p.rec.chunk.uncommitted--
+			p.releaseOwed()
+			p.state, p.rec = doomed, nil
+		}
+		if p.state != doomed {
+			break
+		}
 	}
 	if n == 0 || n < len(f.pieces) && f.pieces[n].seq <= f.doomed || f.failing || a.closed {
 		return

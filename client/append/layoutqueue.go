@@ -10,25 +10,16 @@ import (
 	"dfs/rpc"
 )
 
-// layoutQueue is the pieces of one layout that wait for a record.
+// layoutQueue is what the lanes of one layout share.
 type layoutQueue struct {
 	layout dfs.Layout
 
 	// All guarded by Appender.mu.
-	queue       []*Piece // of state queued, in order
-	queuedBytes int
-	due         bool   // the queue is sent until it is empty; else its pieces gather
-	chunk       *chunk // the open one; nil: take another
-	pumping     bool   // a goroutine is sending records; there is only one, so that they go in order
-	records     int    // without an answer
-	bytes       int    // payload of them
-	stored      throughput
-	fullUntil   time.Time
-	refusal     error     // what waiting callers get until then
-	paused      time.Time // of the last write to the last chunk that was sealed for being idle
-	retryAt     time.Time // nothing is sent before
-	failures    int       // chunks that failed since the last success
-	trouble     string    // why nothing is sent, for a log
+	lanes     []*lane // one at least
+	stored    throughput
+	fullUntil time.Time
+	refusal   error  // what waiting callers get until then
+	trouble   string // why nothing is sent, for a log
 }
 
 // queueLocked finds or makes the queue of a layout.
@@ -39,12 +30,13 @@ func (a *Appender) queueLocked(layout dfs.Layout) *layoutQueue {
 	if l == nil {
 		l = &layoutQueue{layout: layout}
 		a.queues[layout] = l
+		a.addLaneLocked(l)
 	}
 	return l
 }
 
 // drop removes a piece; Appender.mu is held.
-func (l *layoutQueue) drop(p *Piece) {
+func (l *lane) drop(p *Piece) {
 	if i := slices.Index(l.queue, p); i >= 0 {
 		l.queue = slices.Delete(l.queue, i, i+1)
 		l.queuedBytes -= len(p.Data)
@@ -57,14 +49,14 @@ func (l *layoutQueue) drop(p *Piece) {
 func (a *Appender) requeueLocked(pieces []*Piece) {
 	pieces = a.doomedLocked(pieces)
 	for len(pieces) > 0 {
-		// From the end, as many as share a layout.
+		// From the end, as many as share a lane.
 		n := len(pieces) - 1
-		for n > 0 && pieces[n-1].Layout == pieces[len(pieces)-1].Layout {
+		for n > 0 && pieces[n-1].lane == pieces[len(pieces)-1].lane {
 			n--
 		}
 		run := pieces[n:]
 		pieces = pieces[:n]
-		l := a.queueLocked(run[0].Layout)
+		l := run[0].lane
 		l.queue, l.due = slices.Concat(run, l.queue), true
 		for _, p := range run {
 			p.state, p.rec, p.hasIntent = queued, nil, false
@@ -113,9 +105,9 @@ func (r *record) sentOne() {
 // other callers may submit pieces as fast as it sends them.
 const pumpMax = windowRecords
 
-// pump sends records of a layout while the window allows. Only one goroutine does so at a time.
+// pump sends records of a lane while the window allows. Only one goroutine does so at a time.
 // Other callers leave their pieces to it.
-func (a *Appender) pump(l *layoutQueue) {
+func (a *Appender) pump(l *lane) {
 	a.mu.Lock()
 	if l.pumping {
 		a.mu.Unlock()
@@ -143,11 +135,16 @@ func (a *Appender) pump(l *layoutQueue) {
 	}
 }
 
+func (l *lane) windowFull() bool {
+	window := min(max(l.stored.rate()*windowTime.Seconds(), windowBytes), 2*windowBytes)
+	return l.bytes >= int(window) || l.records >= windowRecords
+}
+
 // nextLocked takes the next record from the queue, nil if none may be sent now.
 //
 // +checklocks:a.mu
-func (a *Appender) nextLocked(l *layoutQueue) *record {
-	if len(l.queue) == 0 || !l.due || a.closed || l.bytes >= windowBytes || l.records >= windowRecords ||
+func (a *Appender) nextLocked(l *lane) *record {
+	if len(l.queue) == 0 || !l.due || a.closed || l.windowFull() ||
 		(l.records >= gatherRecords || a.cfg.Crowded && l.records > 0) && l.queuedBytes < gatherBelow {
 		return nil
 	}
@@ -269,7 +266,7 @@ func (a *Appender) send(r *record) {
 		r.sentOne()
 		a.mu.Lock()
 		a.breakLocked(c)
-		c.queue.retryAt, c.queue.trouble = time.Now().Add(fullPause), err.Error()
+		c.lane.retryAt, c.lane.trouble = time.Now().Add(fullPause), err.Error()
 		a.mu.Unlock()
 		return
 	}

@@ -286,6 +286,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 	}
 	now := time.Now()
 	r.disk = max(r.disk, time.Duration(reply.DiskNanos))
+	a.disks[server] = max(int(reply.Disks), 1)
 	r.waiting--
 	r.got |= 1 << o.position
 	if !r.chained {
@@ -295,7 +296,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		return
 	}
 	r.acked = true
-	l := c.queue
+	l := c.lane
 	moved := false
 	for len(c.records) > 0 && c.records[0].acked {
 		done := c.records[0]
@@ -304,6 +305,9 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		l.records--
 		l.bytes -= done.length
 		l.stored.note(done, now)
+		if !l.isFirst() {
+			a.spread += done.length
+		}
 		a.stats.AppendTime += now.Sub(done.at)
 		moved = true
 		for _, p := range done.pieces {
@@ -311,6 +315,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 			p.file.disk.Add(now, done.disk)
 			c.uncommitted++
 			a.readyLocked(p.file)
+			a.failLocked(p.file)
 			if p.file.tracked {
 				p.file.changed.Wake()
 			}
@@ -333,7 +338,7 @@ func (a *Appender) refusedLocked(c *chunk, server dfs.NodeID, errno dfs.Errno, t
 	switch errno {
 	case dfs.ENOSPC, dfs.EDQUOT:
 		a.full[server] = time.Now().Add(fullPause)
-		c.queue.failures, c.queue.retryAt = 0, time.Time{} // a longer pause would hide from writers that the server is full
+		c.lane.failures, c.lane.retryAt = 0, time.Time{} // a longer pause would hide from writers that the server is full
 	case dfs.EIO, dfs.EROFS:
 		a.slowLocked(server, time.Now(), text) // it is of no use, even if it is up
 		a.reportLocked(server, "append: "+errno.Error()+": "+text)

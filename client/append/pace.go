@@ -58,7 +58,7 @@ func (a *Appender) slowLocked(id dfs.NodeID, now time.Time, reason string) {
 		a.wg.Go(func() { a.cfg.Skipped(a.ctx, id, d) })
 	}
 	a.cfg.Logger.Warn("chunk server is slow and gets no new chunks for a while", "server", id.String(), "for", d, "reason", reason)
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if c := l.chunk; c != nil && slices.Contains(c.servers, id) {
 			a.retireLocked(c)
 		}
@@ -98,7 +98,7 @@ func later(a, b time.Time) time.Time {
 func (a *Appender) judgeLocked(r *record, server dfs.NodeID, now time.Time) {
 	took := now.Sub(r.at)
 	if r.enough == 0 {
-		if count(r.chunk.servers)-r.waiting >= r.chunk.queue.layout.MinWrite() {
+		if count(r.chunk.servers)-r.waiting >= r.chunk.lane.layout.MinWrite() {
 			r.enough = max(took, 1)
 		}
 		delete(a.paces, server)

@@ -14,7 +14,7 @@ func (a *Appender) Push() { a.push(true) }
 func (a *Appender) PushSoon() {
 	a.mu.Lock()
 	enough := false
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		enough = enough || l.queuedBytes >= bigPiece
 	}
 	if !enough && !a.gathering {
@@ -34,15 +34,19 @@ func (a *Appender) PushSoon() {
 
 // push sends the pieces of the queues that are due. With all, each queue is.
 func (a *Appender) push(all bool) {
-	var queues [4]*layoutQueue // more layouts than that at once are rare
+	var queues [4]*lane // more layouts than that at once are rare
 	a.mu.Lock()
 	todo := queues[:0]
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if all && len(l.queue) > 0 {
 			l.due = true
 		}
-		if l.due && !l.pumping {
+		switch {
+		case !l.due || l.pumping || l.windowFull() || a.closed:
+		case l.isFirst():
 			todo = append(todo, l)
+		case len(l.queue) > 0: // checksums and parity take another processor
+			a.wg.Go(func() { a.pump(l) })
 		}
 	}
 	a.mu.Unlock()

@@ -48,7 +48,7 @@ func (a *Appender) tick(now time.Time) (next time.Duration) {
 		unused = append(unused, l)
 		delete(a.links, id)
 	}
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		stuck = stuck || len(l.queue) > 0
 		if c := l.chunk; c != nil {
 			a.moveLocked(c, now)
@@ -157,7 +157,7 @@ func (a *Appender) retryEarly(id dfs.NodeID, now time.Time) bool {
 func (a *Appender) HasOpenChunk() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, l := range a.queues {
+	for _, l := range a.lanes {
 		if l.chunk != nil {
 			return true
 		}

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,7 @@ type Key struct {
 	Record uint32
 }
 
-// shards is the number of locks. Each shard has an equal part of the memory.
+// shards is the number of locks.
 const shards = 16
 
 // spanOverhead is the memory of a span besides its bytes.
@@ -23,19 +24,22 @@ const spanOverhead = 160
 // Cache is a bounded set of spans of records. It evicts the least recently used ones. It is safe
 // for concurrent use.
 type Cache struct {
+	max    int64 // bytes
 	free   func([]byte)
 	shards [shards]shard
 
+	used         atomic.Int64  // bytes, with overhead
+	clock        atomic.Uint64 // counts uses
 	hits, misses atomic.Uint64
 	wasted       atomic.Int64 // see judge
 }
 
 type shard struct {
-	max int64 // bytes
+	cache *Cache
+	since atomic.Uint64 // the last use of oldest; 0: there is none
 
 	mu      sync.Mutex
 	records map[Key]*record
-	used    int64 // bytes, with overhead
 	oldest  *span // ends of the list by use
 	newest  *span
 }
@@ -53,8 +57,11 @@ type span struct {
 	data         []byte
 	refs         atomic.Int32 // the cache's own, and one for each reader that copies
 	read         atomic.Int64 // bytes that readers have copied
+	used         uint64       // by Cache.clock
 	older, newer *span
 }
+
+func (s *span) memory() int64 { return int64(cap(s.data)) + spanOverhead }
 
 // Flight is a fetch under way. Other readers wait for its Done.
 type Flight struct {
@@ -72,9 +79,9 @@ func (f *Flight) Range() (off, end int) { return f.off, f.end }
 // New returns a cache of at most max bytes. It calls free with each evicted buffer that no reader
 // uses any more. free may be nil.
 func New(max int64, free func([]byte)) *Cache {
-	c := &Cache{free: free}
+	c := &Cache{max: max, free: free}
 	for i := range c.shards {
-		c.shards[i].max = max / shards
+		c.shards[i].cache = c
 		c.shards[i].records = map[Key]*record{}
 	}
 	return c
@@ -223,11 +230,29 @@ func (c *Cache) End(f *Flight, off int, data []byte) {
 	sh.mu.Unlock()
 	close(f.done)
 	for _, s := range out {
-		if s.key != f.key { // else the new span may have its bytes
-			c.judge(s)
-		}
 		c.drop(s)
 	}
+	for c.used.Load() > c.max {
+		s := c.oldest()
+		if s == nil {
+			return
+		}
+		c.evict(s)
+	}
+}
+
+// oldest returns the least recently used span of all shards. With a bound for each shard, one that gets many records by chance
+// would evict what was just read ahead.
+func (c *Cache) oldest() *span {
+	sh, least := &c.shards[0], uint64(math.MaxUint64)
+	for i := range c.shards {
+		if since := c.shards[i].since.Load(); since != 0 && since < least {
+			sh, least = &c.shards[i], since
+		}
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return sh.oldest
 }
 
 // wastedMax is how many evicted spans Wastes remembers.
@@ -245,7 +270,7 @@ func (c *Cache) judge(s *span) {
 // Wastes reports whether the cache evicts bytes before programs have read them.
 func (c *Cache) Wastes() bool { return c.wasted.Load() > wastedMax/2 }
 
-// put adds a span, and returns those that it evicts.
+// put adds a span, and returns those that it replaces.
 //
 // +checklocks:sh.mu
 func (sh *shard) put(r *record, k Key, off int, data []byte) (out []*span) {
@@ -255,6 +280,7 @@ func (sh *shard) put(r *record, k Key, off int, data []byte) (out []*span) {
 	for i := len(r.spans) - 1; i >= 0; i-- {
 		if o := r.spans[i]; off <= o.off && o.off+len(o.data) <= off+len(data) {
 			sh.unlist(o)
+			sh.cache.used.Add(-o.memory())
 			r.spans = slices.Delete(r.spans, i, i+1)
 			out = append(out, o)
 		}
@@ -262,10 +288,7 @@ func (sh *shard) put(r *record, k Key, off int, data []byte) (out []*span) {
 	i, _ := slices.BinarySearchFunc(r.spans, off, func(s *span, off int) int { return s.off - off })
 	r.spans = slices.Insert(r.spans, i, s)
 	sh.list(s)
-	for sh.used > sh.max && sh.oldest != nil {
-		out = append(out, sh.oldest)
-		sh.remove(sh.oldest)
-	}
+	sh.cache.used.Add(s.memory())
 	return out
 }
 
@@ -281,6 +304,7 @@ func (sh *shard) remove(s *span) bool {
 	if i >= 0 {
 		r.spans = slices.Delete(r.spans, i, i+1)
 		sh.unlist(s)
+		sh.cache.used.Add(-s.memory())
 		sh.tidy(s.key)
 	}
 	return i >= 0
@@ -297,14 +321,22 @@ func (sh *shard) tidy(k Key) {
 
 // +checklocks:sh.mu
 func (sh *shard) list(s *span) {
-	s.older, s.newer = sh.newest, nil
+	s.older, s.newer, s.used = sh.newest, nil, sh.cache.clock.Add(1)
 	if sh.newest != nil {
 		sh.newest.newer = s
 	} else {
-		sh.oldest = s
+		sh.setOldest(s)
 	}
 	sh.newest = s
-	sh.used += int64(cap(s.data)) + spanOverhead
+}
+
+// +checklocks:sh.mu
+func (sh *shard) setOldest(s *span) {
+	if sh.oldest = s; s == nil {
+		sh.since.Store(0)
+	} else {
+		sh.since.Store(s.used)
+	}
 }
 
 // +checklocks:sh.mu
@@ -312,7 +344,7 @@ func (sh *shard) unlist(s *span) {
 	if s.older != nil {
 		s.older.newer = s.newer
 	} else {
-		sh.oldest = s.newer
+		sh.setOldest(s.newer)
 	}
 	if s.newer != nil {
 		s.newer.older = s.older
@@ -320,15 +352,12 @@ func (sh *shard) unlist(s *span) {
 		sh.newest = s.older
 	}
 	s.older, s.newer = nil, nil
-	sh.used -= int64(cap(s.data)) + spanOverhead
 }
 
 // +checklocks:sh.mu
 func (sh *shard) touch(s *span) {
-	if sh.newest != s {
-		sh.unlist(s)
-		sh.list(s)
-	}
+	sh.unlist(s)
+	sh.list(s)
 }
 
 // Stats counts a cache's use.
@@ -339,12 +368,5 @@ type Stats struct {
 
 // Stats returns the use so far.
 func (c *Cache) Stats() Stats {
-	st := Stats{Hits: c.hits.Load(), Misses: c.misses.Load()}
-	for i := range c.shards {
-		sh := &c.shards[i]
-		sh.mu.Lock()
-		st.Bytes += sh.used
-		sh.mu.Unlock()
-	}
-	return st
+	return Stats{Hits: c.hits.Load(), Misses: c.misses.Load(), Bytes: c.used.Load()}
 }

@@ -22,14 +22,17 @@ import (
 const (
 	readTimeout  = 5 * time.Second // of one server
 	smallestRead = 16 << 10        // a request to a server for fewer bytes costs the same
-	turnBytes    = 4 << 20         // of a chunk come from one copy. Its disk reads ahead, in vain at the end of each turn
+	turnBytes    = 4 << 20         // of a chunk come from one copy, which costs its disk one seek
 
 	thriftMost   = 4 << 20 // bytes of surplus that hits can earn
 	thriftProbes = 32      // without hits the surplus is this part of the bytes, which shows when programs use it again
 )
 
-// rankSlow is the least rank of a source that is slow or does not work.
-const rankSlow = 500
+// The least ranks of a source that is slow, and of one that does not work.
+const (
+	rankSlow   = 500
+	rankFailed = 1000
+)
 
 // source is a server that should have a fragment.
 type source struct {
@@ -61,7 +64,7 @@ func (fr *Fetcher) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []
 			src.rank += rankSlow
 		}
 		if fr.health.demoted(id, now) {
-			src.rank += 1000
+			src.rank += rankFailed
 		}
 		if s.State != dfs.ServerUp && s.State != dfs.ServerDrain {
 			src.rank += 10000
@@ -227,7 +230,7 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 	defer cancel()
 	r := &race{fr: fr, e: e, from: from, to: to, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
 	first := make(chan struct{}) // closed when the first runner has ended
-	bound := fr.health.hedge(all, to-from, time.Now())
+	bound := fr.health.hedge(all, 1, to-from, time.Now())
 	hedge := time.AfterFunc(bound, func() {
 		if r.hedged.CompareAndSwap(0, 1) { // else the first runner has ended
 			if fr.health.mayHedge() || elapsed(first, hedgeMax-bound) {
@@ -330,7 +333,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	fr.fetched.Add(1)
 	req := &chunkpb.ReadRequest{
 		Chunk: uint64(e.Chunk), Fragment: uint32(src.position), Record: e.Record,
-		Off: uint32(from), Len: uint32(to - from), Cluster: uint64(fr.cfg.Pool.Cluster()),
+		Off: uint32(from), Len: uint32(to - from), Cluster: uint64(fr.cfg.Pool.Cluster()), Unchecked: true,
 	}
 	if fr.cfg.Root() != dfs.RootIno { // the server reads for this client what belongs to files of its area
 		req.Ino, req.At = uint64(e.Ino), e.Off
@@ -338,6 +341,12 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 		fr.count(e.Ino, data)
 		return off, data, nil
 	}
+	return fr.request(ctx, src, e, req)
+}
+
+// request is readFragment over the network.
+func (fr *Fetcher) request(ctx context.Context, src source, e dfs.FileExtent, req *chunkpb.ReadRequest) (int, []byte, error) {
+	from, to := int(req.Off), int(req.Off+req.Len)
 	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
 	if err != nil {
 		return 0, nil, err
@@ -371,27 +380,40 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 		return 0, nil, fmt.Errorf("server %s answered bytes %d to %d, not %d to %d: %w", src.server, off, off+len(data), from, to, dfs.EIO)
 	}
 	if err := dfs.CheckPages(reply.Off, data, reply.Crcs); err != nil {
-		rpc.Free(data)
+		if rpc.Free(data); req.Unchecked { // the server has to find the damage itself, so that it repairs it
+			req.Unchecked = false
+			return fr.request(ctx, src, e, req)
+		}
 		fr.cfg.Logger.Warn("bytes were damaged between chunk server and client, reading again", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "err", err)
 		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
 	}
 	return off, data, nil
 }
 
-// fetchPieces reads from a record that is cut in k data fragments.
+// fetchPieces reads from a record that is cut in k data fragments, from all of them at once.
 func (fr *Fetcher) fetchPieces(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
 	size := e.Chunk.Layout().FragmentLen(int(e.RecordLen))
+	first, last := from/size, (to-1)/size
 	data := rpc.Alloc(to - from)
-	for at := from; at < to; {
-		i := at / size
-		lo, hi := at-i*size, min(to-i*size, size)
+	fetch := func(i int) error {
+		lo, hi := max(from-i*size, 0), min(to-i*size, size)
 		off, got, err := fr.fetchPiece(ctx, m, e, i, lo, hi)
-		if err != nil {
-			rpc.Free(data)
-			return 0, nil, err
+		if err == nil {
+			copy(data[i*size+lo-from:], got[lo-off:hi-off])
+			rpc.Free(got)
 		}
-		at += copy(data[at-from:], got[lo-off:hi-off])
-		rpc.Free(got)
+		return err
+	}
+	errs := make([]error, last-first+1)
+	var wg sync.WaitGroup
+	for i := first; i < last; i++ {
+		wg.Go(func() { errs[i-first] = fetch(i) })
+	}
+	errs[last-first] = fetch(last)
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		rpc.Free(data)
+		return 0, nil, err
 	}
 	return from, data, nil
 }

@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -22,7 +23,7 @@ import (
 // Bounds of a Fetcher.
 const (
 	fetchMax    = 8  // fetches of one read at once
-	aheadMax    = 16 // fetches in the background, of all files
+	aheadMax    = 16 // fetches in the background, of all files, unless rate and delay call for more
 	serverPause = 100 * time.Millisecond
 
 	packedSpan  = 2 << 20  // bytes of a chunk between two files that are neighbours
@@ -56,7 +57,8 @@ type Fetcher struct {
 	cache  *cache.Cache
 	direct *direct
 	health *health
-	ahead  chan struct{} // has an element for each fetch in the background
+	aside  atomic.Int64 // fetches in the background
+	flow   flow
 	packed Streams[dfs.ChunkID]
 	thrift Thrift // counts bytes
 
@@ -69,7 +71,7 @@ type Fetcher struct {
 
 // New returns a Fetcher whose work in the background ends with ctx.
 func New(ctx context.Context, cfg Config) *Fetcher {
-	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cfg.Cache, health: newHealth(), ahead: make(chan struct{}, aheadMax)}
+	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cfg.Cache, health: newHealth()}
 	if fr.cache == nil {
 		fr.cache = cache.New(cfg.CacheBytes, rpc.Free)
 	}
@@ -160,20 +162,32 @@ func (fr *Fetcher) Fill(ctx context.Context, parts []Part) error {
 
 // Aside runs fn in the background, unless too much runs there already.
 func (fr *Fetcher) Aside(fn func(ctx context.Context)) bool {
-	select {
-	case fr.ahead <- struct{}{}:
-	default:
-		return false
-	}
-	if fr.ctx.Err() != nil {
-		<-fr.ahead
+	if fr.aside.Add(1) > fr.flow.fetches(time.Now()) || fr.ctx.Err() != nil {
+		fr.aside.Add(-1)
 		return false
 	}
 	fr.wg.Go(func() {
-		defer func() { <-fr.ahead }()
+		defer fr.aside.Add(-1)
 		fn(fr.ctx)
 	})
 	return true
+}
+
+// Ahead prefetches extents of a file in the background, the first ones first. If too much runs there, it stops at an offset.
+func (fr *Fetcher) Ahead(ino dfs.Ino, list []dfs.Extent) (at int64, stopped bool) {
+	var runs []dfs.Extent
+	for run := range Runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
+		e, last := run[0], run[len(run)-1]
+		e.Len = last.Start + last.Len - e.Start
+		runs = append(runs, e)
+	}
+	slices.SortFunc(runs, func(a, b dfs.Extent) int { return cmp.Compare(a.Off, b.Off) })
+	for _, e := range runs {
+		if !fr.Aside(func(ctx context.Context) { fr.Prefetch(ctx, dfs.FileExtent{Ino: ino, Extent: e}) }) {
+			return int64(e.Off), true
+		}
+	}
+	return 0, false
 }
 
 // Prefetch brings an extent to the cache. A later read meets the same error, if there is one.
@@ -183,11 +197,13 @@ func (fr *Fetcher) Prefetch(ctx context.Context, e dfs.FileExtent) {
 	if !mine {
 		return
 	}
+	began := time.Now()
 	off, data, err := fr.load(ctx, Part{Extent: e, Doubts: true}, from, to)
 	if err != nil {
 		fr.cache.End(flight, 0, nil)
 		return
 	}
+	fr.flow.fetched(len(data), began, time.Now())
 	fr.cache.End(flight, off, data)
 }
 

@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"math/bits"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,8 +40,9 @@ type health struct {
 type serverHealth struct {
 	failed time.Time
 	usual  [sizeClasses]usual
-	late   int       // slow answers in a row
-	probe  time.Time // a slow server comes last until then
+	late   int           // slow answers in a row
+	took   time.Duration // the last of them
+	probe  time.Time     // a slow server comes last until then
 }
 
 // usual is how long a server takes: a moving average.
@@ -78,7 +80,7 @@ func (h *health) answered(id dfs.NodeID, bytes int, d time.Duration, now time.Ti
 		s.late = 0
 		return
 	}
-	h.strikeLocked(s, now)
+	h.strikeLocked(s, d, now)
 }
 
 // gaveUp notes that a read stopped waiting for a server after d. That counts only if the server is
@@ -91,7 +93,7 @@ func (h *health) gaveUp(id dfs.NodeID, bytes int, d time.Duration, now time.Time
 		h.tookLocked(s, class, d, now)
 	}
 	if h.lateLocked(class, d, now) {
-		h.strikeLocked(s, now)
+		h.strikeLocked(s, d, now)
 	}
 }
 
@@ -132,26 +134,47 @@ func (h *health) lateLocked(class int, d time.Duration, now time.Time) bool {
 }
 
 // +checklocks:h.mu
-func (h *health) strikeLocked(s *serverHealth, now time.Time) {
+func (h *health) strikeLocked(s *serverHealth, d time.Duration, now time.Time) {
+	s.took = d
 	if s.late++; s.late >= slowAfter {
 		s.probe = now.Add(slowFor)
 	}
 }
 
-// hedge returns how long to wait for one of these servers before the read also tries another.
-func (h *health) hedge(all []source, bytes int, now time.Time) time.Duration {
+// usualOfLocked returns how long it usually takes until k of these servers have answered. If fewer have been measured, the
+// slowest of them counts. ok is false if none has.
+//
+// +checklocks:h.mu
+func (h *health) usualOfLocked(all []source, k, class int, now time.Time) (d time.Duration, ok bool) {
+	times := make([]time.Duration, 0, 16)
+	for _, src := range all {
+		if s := h.servers[src.server]; s != nil && now.Sub(s.usual[class].seen) < usualFor {
+			times = append(times, s.usual[class].d)
+		}
+	}
+	if len(times) == 0 {
+		return 0, false
+	}
+	slices.Sort(times)
+	return times[min(k, len(times))-1], true
+}
+
+// outrun reports whether k of the others answer so much sooner than a slow server that k reads in place of one pay.
+func (h *health) outrun(slow source, others []source, k, bytes int, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.hedges = min(h.hedges+hedgePart, hedgeBurst)
+	theirs, ok := h.usualOfLocked(others, k, sizeClass(bytes), now)
+	return !ok || h.serverLocked(slow.server).took >= hedgeFactor*theirs
+}
+
+// hedge returns how long to wait for one of these servers before the read also tries k others.
+func (h *health) hedge(all []source, k, bytes int, now time.Time) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hedges = min(h.hedges+hedgePart/float64(k), hedgeBurst)
 	bound, class := hedgeUnknown, sizeClass(bytes)
-	for _, src := range all {
-		s := h.servers[src.server]
-		if s == nil || s.usual[class].seen.IsZero() || now.Sub(s.usual[class].seen) >= usualFor {
-			continue
-		}
-		if d := hedgeFactor * s.usual[class].d; bound == hedgeUnknown || d < bound {
-			bound = d
-		}
+	if d, ok := h.usualOfLocked(all, k, class, now); ok {
+		bound = hedgeFactor * d
 	}
 	return min(max(bound, hedgeMin<<class), hedgeMax)
 }

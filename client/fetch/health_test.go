@@ -12,7 +12,7 @@ import (
 func TestSlowServerComesLastAndIsTriedAgain(t *testing.T) {
 	h, now := newHealth(), time.Unix(1000, 0)
 	all := []source{{server: 1}, {server: 2}}
-	if d := h.hedge(all, 4096, now); d != hedgeUnknown {
+	if d := h.hedge(all, 1, 4096, now); d != hedgeUnknown {
 		t.Errorf("nothing is known: %v", d)
 	}
 	for range 5 {
@@ -23,7 +23,7 @@ func TestSlowServerComesLastAndIsTriedAgain(t *testing.T) {
 			t.Errorf("after %d slow reads: slow %t", i, slow)
 		}
 		h.gaveUp(1, 4096, 100*time.Millisecond, now)
-		if d := h.hedge(all, 4096, now); d != 8*time.Millisecond {
+		if d := h.hedge(all, 1, 4096, now); d != 8*time.Millisecond {
 			t.Errorf("bound is %v", d)
 		}
 	}
@@ -51,7 +51,7 @@ func TestHedgesAreFew(t *testing.T) {
 	n := 0
 	const reads = 1000
 	for range reads {
-		h.hedge([]source{{server: dfs.NodeID(1)}}, 4096, now)
+		h.hedge([]source{{server: dfs.NodeID(1)}}, 1, 4096, now)
 		if h.mayHedge() {
 			n++
 		}
@@ -61,7 +61,7 @@ func TestHedgesAreFew(t *testing.T) {
 	}
 	h.answered(1, 4096, 2*time.Millisecond, now)
 	h.answered(1, 4<<20, 40*time.Millisecond, now)
-	if d := h.hedge([]source{{server: 1}}, 4<<20, now); d != 160*time.Millisecond {
+	if d := h.hedge([]source{{server: 1}}, 1, 4<<20, now); d != 160*time.Millisecond {
 		t.Errorf("bound of a large read is %v", d)
 	}
 	if h.slow(1, now) {

@@ -16,14 +16,14 @@ import (
 
 // fetchPiece reads [lo, hi) of data fragment want, from its server or from k others, whichever is
 // there first. It asks the others if the server lacks the fragment, is late, or is known to be
-// slow. For each of them that fails or is late, it asks one more.
+// much slower than they are. For each of them that fails or is late, it asks one more.
 func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, want, lo, hi int) (int, []byte, error) {
 	layout := e.Chunk.Layout()
 	// Whole pages, so that all pieces are equally long.
 	lo -= lo % dfs.PageBytes
 	hi = min((hi+dfs.PageBytes-1)&^(dfs.PageBytes-1), layout.FragmentLen(int(e.RecordLen)))
 	all := fr.sources(m, e.Chunk, 0)
-	bound := fr.health.hedge(all, hi-lo, time.Now())
+	bound := fr.health.hedge(all, layout.Data(), hi-lo, time.Now())
 	p := &pieces{fr: fr, e: e, want: want, lo: lo, hi: hi, got: make([][]byte, layout.Width()), answers: make(chan piece, len(all)), left: all}
 	defer p.close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -31,7 +31,7 @@ func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.File
 	if i := slices.IndexFunc(all, func(s source) bool { return s.position == want }); i >= 0 {
 		src := all[i]
 		p.left = slices.Delete(all, i, i+1)
-		if src.rank < rankSlow {
+		if src.rank < rankSlow || src.rank < rankFailed && !fr.health.outrun(src, p.left, layout.Data(), hi-lo, time.Now()) {
 			p.direct = true
 			p.ask(ctx, src)
 		} else {

@@ -3,13 +3,16 @@ package predict
 import (
 	"slices"
 
+	"dfs"
 	"dfs/internal/heuristic"
 )
 
 // Bounds of read-ahead.
 const (
 	aheadMin    = 128 << 10 // first window, or as much as the read: two random reads may follow each other by chance
-	aheadBytes  = 8 << 20   // largest window
+	aheadBytes  = 8 << 20   // largest window, unless rate and delay call for more
+	aheadWaste  = 0.3       // a larger one is at most this part of what the program has read: it may stop
+	aheadBatch  = 4 << 20   // are fetched together, or half of the window
 	aheadJitter = 2 << 20   // the kernel's own read-ahead comes out of order
 	aheadPlaces = 16        // in one open file, as threads read a mapped model
 )
@@ -32,8 +35,9 @@ func (p aheadPlace) continues(off int64) bool {
 	return off == p.next || off > 0 && off >= p.next-jitter && off <= p.next+jitter
 }
 
-// Advise takes over a read, and returns what to fetch ahead. The windows of all places share limit.
-func (ra *ReadAhead) Advise(off int64, n int, limit int64) (from, to int64) {
+// Advise takes over a read, and returns what to fetch ahead. The windows of all places share limit. need is the window that would
+// hide the delay of the servers.
+func (ra *ReadAhead) Advise(off int64, n int, need, limit int64) (from, to int64) {
 	if n == 0 || !heuristic.Ahead.On() {
 		return 0, 0
 	}
@@ -50,8 +54,12 @@ func (ra *ReadAhead) Advise(off int64, n int, limit int64) (from, to int64) {
 		}
 	}
 	p.next = max(p.next, end)
-	p.window = min(max(2*p.window, aheadMin, int64(n)), aheadBytes, limit/turns)
-	if from, to = max(p.upto, p.next), p.next+p.window; to-from >= p.window/2 {
+	need = min(need/turns, int64(aheadWaste*float64(p.next-p.start)))
+	p.window = min(max(2*p.window, aheadMin, int64(n)), max(aheadBytes, need), limit/turns)
+	if from, to = max(p.upto, p.next), p.next+p.window; p.window >= 2*dfs.RecordBytes {
+		to -= to % dfs.RecordBytes // else a record would take two requests
+	}
+	if to-from >= min(p.window/2, aheadBatch) {
 		for _, other := range ra.places { // another thread has read on from there
 			if other.window > 0 && other.start > off {
 				to = min(to, max(other.start, from))

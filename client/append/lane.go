@@ -1,0 +1,148 @@
+package append
+
+import (
+	"time"
+
+	"dfs"
+)
+
+// A fragment lies on one disk, so one open chunk is as fast as one disk. A layout therefore has several lanes, each with an
+// open chunk. All pieces take the first lane, with two exceptions:
+//
+//   - A stream leaves a lane that it would have to share, because the masters store consecutive records of a file as one row.
+//   - After turnBytes, large pieces leave a lane that is behind, while the cluster has idle disks.
+//
+// Lanes change only speed. Pieces may reach the disks in any order, and are committed in that of their file.
+
+// Bounds of lanes.
+const (
+	lanesMax    = 16       // of one layout
+	laneRate    = 16 << 20 // bytes a second that allow one more lane: on a slow link, each would seem to stall
+	sharedRate  = 64 << 20 // the same for lanes that share disks: hard disks would spend their time on seeks
+	turnBytes   = 8 << 20  // shorter turns would cost more rows and seeks
+	behindBytes = 2 << 20  // in a lane that is behind
+)
+
+// lane is an open chunk, and the pieces that wait for it. Appender.mu guards it.
+type lane struct {
+	*layoutQueue
+
+	queue       []*Piece // of state queued, in order
+	queuedBytes int
+	due         bool      // the queue is sent until it is empty; else its pieces gather
+	chunk       *chunk    // the open one; nil: take another
+	pumping     bool      // a goroutine is sending records; there is only one, so that they go in order
+	records     int       // without an answer
+	bytes       int       // payload of them
+	lastLarge   uint64    // the stamp of the last large piece
+	lastFile    dfs.Ino   // of that piece
+	paused      time.Time // of the last write to the last chunk that was sealed for being idle
+	retryAt     time.Time // nothing is sent before
+	failures    int       // chunks that failed since the last success
+	late        int       // answers of a chain in a row for which one disk was far slower than the rest
+	lateSince   time.Time
+}
+
+func (l *lane) backlog() int { return l.queuedBytes + l.bytes }
+
+func (l *lane) isFirst() bool { return l == l.lanes[0] }
+
+// stream is where the large pieces of a file go.
+type stream struct {
+	lane      *lane
+	lastLarge uint64 // the stamp of the last one
+	end       int64  // in the file, of the last piece of any size
+	length    int64  // bytes that have followed each other up to there
+	left      int    // bytes of the turn
+}
+
+// +checklocks:a.mu
+func (a *Appender) addLaneLocked(q *layoutQueue) *lane {
+	l := &lane{layoutQueue: q}
+	q.lanes, a.lanes = append(q.lanes, l), append(a.lanes, l)
+	return l
+}
+
+// laneLocked chooses the lane of a file's next piece.
+//
+// +checklocks:a.mu
+func (a *Appender) laneLocked(p *Piece) *lane {
+	q, s := a.queueLocked(p.Layout), &p.file.stream
+	if s.lane == nil || s.lane.layoutQueue != q {
+		*s = stream{lane: q.lanes[0]}
+	}
+	if p.Off != s.end {
+		s.length = 0
+	}
+	s.end, s.length = p.Off+int64(len(p.Data)), s.length+int64(len(p.Data))
+	if len(p.Data) < bigPiece || len(p.Was) > 0 { // moves run in the background, and leave the other disks to programs
+		return q.lanes[0]
+	}
+	allowed := 1 + int(min(q.stored.rate()/laneRate, lanesMax-1))
+	switch {
+	case s.length > turnBytes && s.lane.lastLarge != s.lastLarge:
+		worth := max(a.spreadLocked(q.layout), int(q.stored.rate()/sharedRate))
+		a.switchLocked(s, min(allowed, worth), func(l *lane) bool { return l.lastLarge < s.lastLarge })
+	case s.left <= 0 && s.lane.backlog() >= behindBytes:
+		a.switchLocked(s, min(allowed, a.spreadLocked(q.layout)), func(l *lane) bool {
+			return l.backlog() == 0 || l.lastFile == p.file.ino && l.backlog() < s.lane.backlog()/2
+		})
+	}
+	s.left -= len(p.Data)
+	s.lastLarge, s.lane.lastLarge, s.lane.lastFile = p.stamp, p.stamp, p.file.ino
+	return s.lane
+}
+
+// switchLocked moves a stream to the free lane with the least backlog, of the first n. It opens lanes as needed.
+//
+// +checklocks:a.mu
+func (a *Appender) switchLocked(s *stream, n int, free func(*lane) bool) {
+	q := s.lane.layoutQueue
+	var best *lane
+	for _, l := range q.lanes[:min(n, len(q.lanes))] {
+		if free(l) && (best == nil || l.backlog() < best.backlog()) {
+			best = l
+		}
+	}
+	if (best == nil || best.backlog() > 0) && len(q.lanes) < n {
+		best = a.addLaneLocked(q)
+	}
+	if best != nil {
+		s.lane, s.left = best, turnBytes
+	}
+}
+
+// spreadLocked estimates how many chunks of a layout can have disks of their own.
+//
+// +checklocks:a.mu
+func (a *Appender) spreadLocked(layout dfs.Layout) int {
+	if len(a.disks) == 0 {
+		return 1
+	}
+	up, disks := 0, 0
+	for i := range a.cluster.Servers {
+		if a.cluster.Servers[i].State == dfs.ServerUp {
+			up++
+		}
+	}
+	for _, n := range a.disks {
+		disks += n
+	}
+	n := up * disks / len(a.disks) / layout.Width()
+	return max(n-n/10, 1) // groups are random, so the last chunks would find no idle disks
+}
+
+// loadsLocked counts the open chunks of a layout on each server.
+//
+// +checklocks:a.mu
+func (a *Appender) loadsLocked(layout dfs.Layout) map[dfs.NodeID]int {
+	loads := map[dfs.NodeID]int{}
+	for _, l := range a.queueLocked(layout).lanes {
+		if l.chunk != nil {
+			for _, id := range l.chunk.servers {
+				loads[id]++
+			}
+		}
+	}
+	return loads
+}

@@ -1,0 +1,130 @@
+package fetch
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/client/internal/predict"
+)
+
+// Read-ahead covers a horizon: a multiple of the time that a record takes from an idle server. So windows grow until queues at the
+// disks or on the network stop the rate from growing with them.
+
+// Bounds of read-ahead.
+const (
+	horizonFactor = 32
+	horizonMax    = 250 * time.Millisecond
+	delayRise     = 256         // fetches until the delay has followed slower servers
+	readerIdle    = time.Second // then a reader leaves its part of the cache to the others
+)
+
+// recent counts the bytes of the last horizon, about.
+type recent struct {
+	bytes float64
+	at    time.Time
+}
+
+func (r *recent) add(n int, now time.Time, horizon time.Duration) int64 {
+	if d := now.Sub(r.at); d > 0 {
+		r.bytes, r.at = r.bytes*math.Exp(-float64(d)/float64(max(horizon, 1))), now
+	}
+	r.bytes += float64(n)
+	return int64(r.bytes)
+}
+
+// flow is the read-ahead of all files.
+type flow struct {
+	delay atomic.Int64 // nanoseconds of the fastest records
+	count atomic.Int64 // of readers
+
+	mu      sync.Mutex
+	arrived recent
+	readers map[*Reader]time.Time // when each has last read ahead
+	swept   time.Time
+}
+
+func (f *flow) horizon() time.Duration {
+	return min(horizonFactor*time.Duration(f.delay.Load()), horizonMax)
+}
+
+// fetched notes a fetch in the background.
+func (f *flow) fetched(bytes int, began, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.arrived.add(bytes, now, f.horizon()); bytes < dfs.RecordBytes/2 {
+		return
+	}
+	took := int64(now.Sub(began))
+	if d := f.delay.Load(); d > 0 {
+		took = min(took, d+(took-d)/delayRise)
+	}
+	f.delay.Store(took)
+}
+
+// fetches returns how many may run in the background.
+func (f *flow) fetches(now time.Time) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return aheadMax + f.arrived.add(0, now, f.horizon())/dfs.RecordBytes
+}
+
+// join counts a reader among those that share the cache.
+func (f *flow) join(r *Reader, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Sub(f.swept) >= readerIdle {
+		active := map[*Reader]time.Time{}
+		for other, at := range f.readers {
+			if now.Sub(at) < readerIdle {
+				active[other] = at
+			}
+		}
+		f.readers, f.swept = active, now
+	}
+	f.readers[r] = now
+	f.count.Store(int64(len(f.readers)))
+}
+
+// Reader is the read-ahead of one open file. It is safe for concurrent use.
+type Reader struct {
+	mu     sync.Mutex
+	places predict.ReadAhead
+	read   recent
+	joined time.Time
+}
+
+// Advise takes over a read, and returns what to fetch ahead. All readers together get less than half of the cache: the bytes that
+// they have just read stay there too, and must not push out those that they have not.
+func (fr *Fetcher) Advise(r *Reader, off int64, n int) (from, to int64) {
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	from, to = r.places.Advise(off, n, r.read.add(n, now, fr.flow.horizon()), fr.cfg.CacheBytes*7/16/max(fr.flow.count.Load(), 1))
+	if from < to && now.Sub(r.joined) >= readerIdle/4 {
+		r.joined = now
+		fr.flow.join(r, now)
+	}
+	return from, to
+}
+
+// Stopped is predict.ReadAhead.Stopped.
+func (r *Reader) Stopped(at, to int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.places.Stopped(at, to)
+}
+
+// Forget notes that a reader's file is closed.
+func (fr *Fetcher) Forget(r *Reader) {
+	f := &fr.flow
+	if f.count.Load() == 0 {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.readers, r)
+	f.count.Store(int64(len(f.readers)))
+}
