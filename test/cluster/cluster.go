@@ -85,6 +85,8 @@ type Options struct {
 	// Mem puts networks and disks in memory, so that the whole cluster can run in a bubble of testing/synctest,
 	// with virtual time.
 	Mem bool
+	// Drives makes the disks of each chunk server. Only with Mem; nil: a disk.Mem, which takes no time.
+	Drives func() disk.FS
 	// RealTime says that such a cluster runs outside a bubble.
 	RealTime bool
 	// Wires are the networks of the daemons, by name. A daemon without one has a network that always works.
@@ -155,7 +157,7 @@ func Start(t testing.TB, o Options) *Cluster {
 			m.fs = disk.NewMem()
 		}
 		for _, s := range c.chunks {
-			s.fs = disk.NewMem()
+			s.fs = c.newDrives()
 		}
 	} else {
 		addrs := freeAddrs(t, len(c.masters)+len(c.chunks))
@@ -180,6 +182,13 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	c.WaitHealthy()
 	return c
+}
+
+func (c *Cluster) newDrives() disk.FS {
+	if c.o.Drives != nil {
+		return c.o.Drives()
+	}
+	return disk.NewMem()
 }
 
 // admin returns the certificate of the admin, which the first master has left in its folder.
@@ -385,7 +394,7 @@ func (c *Cluster) AddChunkServer() (name string) {
 	name = fmt.Sprintf("chunk-%d", len(c.chunks)+1)
 	s := &chunk{name: name, addr: name + ":7500", dir: filepath.Join(c.dir, name)}
 	if c.o.Mem {
-		s.fs = disk.NewMem()
+		s.fs = c.newDrives()
 	} else {
 		s.addr = freeAddrs(c.t, 1)[0]
 	}

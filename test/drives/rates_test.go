@@ -1,0 +1,63 @@
+package drives
+
+import (
+	"testing"
+	"time"
+)
+
+func (r *rig) atLeast(what string, got, want float64) {
+	r.t.Helper()
+	if r.t.Logf("%s: %.2f", what, got); got < want {
+		r.t.Errorf("want %v at least", want)
+	}
+}
+
+func (r *rig) atMost(what string, got, want float64) {
+	r.t.Helper()
+	if r.t.Logf("%s: %.2f", what, got); got > want {
+		r.t.Errorf("want %v at most", want)
+	}
+}
+
+// These files are short, so the start of each stream weighs more than in the table.
+func TestOneMountUsesManyDisks(t *testing.T) {
+	shape{model: ssd, servers: 9, disks: 4, policy: "copies=3"}.run(t, func(r *rig) {
+		one, x := r.write(1, 256*mib)
+		r.atLeast("MiB/s to one file", x.rate(), 700)
+		eight, x := r.write(8, 48*mib)
+		r.atLeast("MiB/s to eight files", x.rate(), 1000)
+		r.atMost("records for a MiB", float64(x.Append.Records)/(x.bytes/mib), 1.25)
+		r.atLeast("MiB/s from one file", r.read(one, 256*mib).rate(), 700)
+		x = r.read(eight, 48*mib)
+		r.atLeast("MiB/s from eight files", x.rate(), 1400)
+		r.atMost("bytes from the disks for a byte", x.diskBytes/x.bytes, 1.12) // up to a tenth of the reads may ask a second server
+		r.atMost("disk reads for a MiB", x.diskReads/(x.bytes/mib), 1.3)
+		x = r.read(one, 64*mib)
+		r.atMost("bytes fetched for a byte, by a program that stops early", float64(x.FetchedBytes)/x.bytes, 1.45)
+	})
+}
+
+func TestReadAheadOfManyFilesFitsTheCache(t *testing.T) {
+	shape{model: Model{Rate: 100_000 * mib}, servers: 3, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
+		inos, _ := r.write(32, 12*mib)
+		x := r.read(inos, 12*mib)
+		r.atMost("bytes fetched for a byte", float64(x.FetchedBytes)/x.bytes, 1.1)
+	})
+}
+
+func TestColdRecordOfFragmentsTakesOneSeek(t *testing.T) {
+	shape{model: hdd, servers: 6, disks: 1, policy: "ec=4+2"}.run(t, func(r *rig) {
+		inos, _ := r.write(1, 8*mib)
+		x := r.ranges(inos[0], 8*mib, 1, 8, mib)
+		r.atMost("its time : that of a copy", x.took.Seconds()/8/(hdd.Seek+hdd.Transfer(mib)).Seconds(), 1.1)
+	})
+}
+
+func TestFastServerMakesNoOtherSlow(t *testing.T) {
+	busy := Model{Rate: 2 * mib, Seek: time.Millisecond}
+	shape{model: busy, servers: 6, disks: 1, fast: 3, policy: "ec=4+2"}.run(t, func(r *rig) {
+		inos, _ := r.write(1, 40*mib)
+		x := r.ranges(inos[0], 40*mib, 1, 150, 64<<10)
+		r.atMost("bytes fetched for a byte", float64(x.FetchedBytes)/x.bytes, 1.1)
+	})
+}
