@@ -2,6 +2,7 @@ package meta_test
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"path"
@@ -215,6 +216,8 @@ func (c countedRows) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) err
 	})
 }
 
+var deltaFiles = flag.Int("delta.files", 2*row.LargeFolder, "in the folder whose deltas are counted")
+
 func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	h := newHistory(t, 1)
 	h.bench = newBenchHash(t, row.HashName)
@@ -229,7 +232,7 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	}
 	large, small := create(dfs.RootIno, "large", dfs.TypeDir), create(dfs.RootIno, "small", dfs.TypeDir)
 	var files []dfs.Ino
-	for i := range 2 * row.LargeFolder {
+	for i := range *deltaFiles {
 		files = append(files, create(large, fmt.Sprint(i), dfs.TypeFile))
 	}
 	last := h.own(&PutSnapshot{Name: "0", By: "admin"}).Token
@@ -251,7 +254,7 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	for i := range 10 {
 		create(large, fmt.Sprint("new", i), dfs.TypeFile)
 	}
-	expect("ten names", 14, 400)
+	expect("ten names", 14, max(400, *deltaFiles/40))
 	h.try(&Rename{Parent: dfs.RootIno, Name: "large", NewParent: small, NewName: "moved"})
 	expect("a move", 7, 150)
 }

@@ -2,10 +2,13 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -158,4 +161,64 @@ func (s *testSite) deltaIsCheap(from uint64) {
 	if s.Logf("the delta reads %d rows", rows); rows > 2000 || !pair.Guided() {
 		s.Errorf("want at most 2,000, and a guide: %v", pair.Guided())
 	}
+}
+
+// farConn delivers each read a round trip late, but at any rate.
+type farConn struct {
+	net.Conn
+	late *io.PipeReader
+}
+
+func (c farConn) Read(p []byte) (int, error) { return c.late.Read(p) }
+func (c farConn) Close() error               { return errors.Join(c.late.Close(), c.Conn.Close()) }
+
+const roundTrip = 50 * time.Millisecond
+
+func far(c net.Conn) net.Conn {
+	late, deliver := io.Pipe()
+	way := make(chan func(), 1<<14)
+	go func() {
+		defer close(way)
+		for buf, err := make([]byte, 64<<10), error(nil); err == nil; {
+			var n int
+			n, err = c.Read(buf)
+			part, due := slices.Clone(buf[:n]), time.Now().Add(roundTrip)
+			way <- func() {
+				time.Sleep(time.Until(due))
+				_, _ = deliver.Write(part) // the reader may have gone
+			}
+		}
+	}()
+	go func() {
+		defer deliver.Close()
+		for arrive := range way {
+			arrive()
+		}
+	}()
+	return farConn{c, late}
+}
+
+// In virtual time only the link takes any.
+func TestFirstRoundOverALongLinkWaitsForFewRoundTrips(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		target.stop()
+		dial := target.cfg.Remote
+		target.cfg.Remote = func(ctx context.Context, addr string) (net.Conn, error) {
+			c, err := dial(ctx, addr)
+			if time.Sleep(roundTrip); err != nil {
+				return nil, err
+			}
+			return far(c), nil
+		}
+		target.start()
+		source.certificate()
+		source.fill(*files)
+		began := time.Now()
+		target.await(target.follow(source, false, 0), "round", func(c *mirrorpb.Copy) bool { return c.State.Done.Rounds > 0 })
+		trips, most := int(time.Since(began)/roundTrip), 60+*files/500
+		if t.Logf("%d round trips", trips); trips > most {
+			t.Errorf("want at most %d", most)
+		}
+	})
 }

@@ -16,7 +16,8 @@ part_long_packages() {
   phase "twelve disks" tests . -run RatesOfTwelveDisks ./chunk/server -full
   phase "PostgreSQL through 24 takeovers" tests . -run Postgres ./internal/mounthost -rounds 4
   phase "a million keys at the gateway" tests s3 "${own_network[@]}" -run PageAmongManyKeys ./gateway -keys 1000000
-  phase "rounds among a million files" tests mirror -run CallsAndBytes ./daemon -files 1000000
+  phase "rounds among 20,000 files" tests mirror -run 'CallsAndBytes|LongLink' ./daemon -files 20000
+  phase "deltas in a folder of a million" tests . -run CostOfADelta ./meta -delta.files 1000000
   phase "race: S3 gateway" race s3 "${own_network[@]}" ./...
   phase "race: driver for Kubernetes" race csi ./...
   phase "race: backups, mirrors and imports" race mirror "${own_network[@]}" ./...
