@@ -38,6 +38,10 @@ func (kp *Keeper) ReportChunks(ctx context.Context, req *metapb.ReportChunksRequ
 	if err := kp.group.FromServer(ctx, req.Server); err != nil {
 		return nil, err
 	}
+	// A leader whose disk hangs does not notice its successor. It would keep the servers that have nothing to report.
+	if err := kp.group.Read(ctx, func(meta.View) error { return nil }); err != nil {
+		return nil, err
+	}
 	return kp.answerReport(ctx, req)
 }
 
