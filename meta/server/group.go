@@ -30,6 +30,9 @@ func newGroup(s *Server) *group.Group {
 
 // WatchMap sends the map now and after each change.
 func (s *Server) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchMapServer) error {
+	if err := s.refuseUnvouched(); err != nil && s.leading.Load() != nil { // its epochs could pass those of the newest history
+		return err
+	}
 	return s.group.WatchMap(req, out)
 }
 

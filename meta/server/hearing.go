@@ -12,7 +12,6 @@ import (
 	"dfs/meta/group"
 	"dfs/meta/witness"
 	"dfs/proto/adminpb"
-	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -48,16 +47,14 @@ func (s *Server) trustLeader() {
 	}
 }
 
-// withholdNumbers refuses a request for numbers of sessions, inodes or chunks while the metadata may be an old copy. The
-// newest history would have other files under the same numbers, and a program's open file would turn into one of those.
-func (s *Server) withholdNumbers() error {
+// refuseUnvouched refuses clients while the metadata may be an old copy. It would show old permissions, and the newest
+// history would lack their changes, and have other files under the same numbers.
+func (s *Server) refuseUnvouched() error {
 	if s.group.Guard().Vouched() {
 		return nil
 	}
 	return rpc.Unavailable("%v", witness.ErrUnvouched)
 }
-
-func wantsNumbers(m *metapb.Mutation) bool { return m.GetGrantIds() != nil }
 
 // frozenStatus is the status of a master that serves no term. Only a leader on old metadata has one.
 func (s *Server) frozenStatus(ctx context.Context) (*adminpb.StatusReply, error) {

@@ -40,7 +40,7 @@ func servingReads(ctx context.Context, s *Server, session uint64) (*leadership, 
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if err := l.leases.Readable(ctx, dfs.SessionID(session)); err != nil {
+	if err := cmp.Or(s.refuseUnvouched(), l.leases.Readable(ctx, dfs.SessionID(session))); err != nil {
 		return nil, err
 	}
 	return l, l.reads.Turn(ctx, dfs.SessionID(session), l.leases.KeepsBack)

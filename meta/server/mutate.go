@@ -51,7 +51,7 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if rpc.Identity(ctx).Area == rpc.NoArea { // the session of this node has ended
 		return &metapb.MutateReply{Expired: true}, nil
 	}
-	if err := s.withholdNumbers(); err != nil && slices.ContainsFunc(req.Mutations, wantsNumbers) {
+	if err := s.refuseUnvouched(); err != nil {
 		return nil, err
 	}
 	reply, err := l.intake.Join(ctx, req, func() (*metapb.MutateReply, error) {

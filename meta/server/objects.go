@@ -26,7 +26,7 @@ func leadObjects(l *leadership) *objects.Leader {
 
 func objectsService(s *Server) *objects.Service {
 	return &objects.Service{Group: s.group, Leader: func() *objects.Leader {
-		if l := s.leading.Load(); l != nil {
+		if l := s.leading.Load(); l != nil && s.refuseUnvouched() == nil {
 			return l.objects
 		}
 		return nil

@@ -25,7 +25,7 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if err := s.withholdNumbers(); err != nil {
+	if err := s.refuseUnvouched(); err != nil {
 		return nil, err
 	}
 	if l.sessionCount() >= sessionsMax {

@@ -144,7 +144,7 @@ func (h *Hearing) judgeHistory(heard turnout) error {
 		value = baseText(h.base)
 		why := "the leader cannot tell whether its metadata is the newest: most chunk servers have not answered (" + some(heard.silent) + ")"
 		if !vouched {
-			why += "; new mounts wait for the first of them"
+			why += "; mounts wait for the first of them"
 		}
 		h.guard.Raise(unheardKey, guard.Doubt{
 			Awaited: vouched, Why: why, Next: "start those chunk servers; if they run, run 'dfs doctor' on the machine of " + h.cfg.Name,

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,6 +102,35 @@ func TestOldFolderIsFoundByServersThatStartLate(t *testing.T) {
 		c.whileOff(all[:1], func() { c.swapMasters(disks) })
 		c.briefly(t, func(u user) { u.reads("/new", content(1, 5000)) })
 		c.awaitStatus("^$")
+	})
+}
+
+func TestRunningMountWaitsForMastersThatNoServerHasConfirmed(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.dialNow()}
+		defer u.fs.Close()
+		u.writeFile("/removed", content(1, 10))
+		all, disks := c.daemonNames(), c.copyMasters()
+		u.unlink(dfs.RootIno, "removed")
+		time.Sleep(3 * time.Second)
+		c.whileOff(all[1:], func() {
+			c.whileOff(all[:1], func() { c.swapMasters(disks) })
+			time.Sleep(5 * time.Second)
+			for i, call := range []func(context.Context) error{
+				func(ctx context.Context) error { return errorOf(u.fs.Stat(ctx, "/removed")) },
+				func(ctx context.Context) error {
+					return cmp.Or(errorOf(u.fs.Mkdir(ctx, root, dfs.RootIno, "d", 0o755)), u.fs.FsyncDir(ctx, dfs.RootIno))
+				},
+			} {
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				if call(ctx) == nil {
+					t.Errorf("the old metadata has served call %d", i)
+				}
+				cancel()
+			}
+			c.whileOff(all[:1], func() { c.swapMasters(disks) })
+		})
+		u.writeFile("/later", content(2, 10))
 	})
 }
 
