@@ -60,8 +60,8 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 
 // cachedAttr returns attributes from memory, without uncommitted bytes.
 func (fs *FS) cachedAttr(ino dfs.Ino) (dfs.Attr, bool) {
-	if f := fs.old.File(ino); f != nil {
-		return f.Attr, true
+	if ino.IsHidden() {
+		return fs.old.Attr(ino, fs.Rules())
 	}
 	return fs.leases.Attr(ino)
 }

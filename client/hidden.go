@@ -67,6 +67,9 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 	if fs.cfg.NoShortNames || fs.ClusterMap().Setting("short-names", 1) == 0 {
 		return dfs.Attr{}, dfs.ENOENT
 	}
+	if attr, known := fs.cachedAttr(folder.In(slot)); known && cred.Checked {
+		return attr, nil
+	}
 	attr, err := fs.askHidden(ctx, lease.Subject{Ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
 	if err == nil && !attr.Ino.IsHidden() { // an older master has found a real entry that is just being made
 		return dfs.Attr{}, dfs.ENOENT
@@ -76,7 +79,7 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 
 // lookupInHidden is Lookup in a hidden folder.
 func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
-	if cred.Checked && fs.old.Serves(parent) {
+	if cred.Checked && fs.old.Covers(parent) {
 		return fs.old.Lookup(ctx, cred, lease.NameIn{Parent: parent, Name: name})
 	}
 	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
@@ -84,7 +87,7 @@ func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino,
 	if !parent.InTrash() {
 		about = lease.Subject{Ino: parent}
 	}
-	attr, err := fs.askHidden(ctx, about, req)
+	attr, err := fs.old.Enter(cred, lease.NameIn{Parent: parent, Name: name}, func() (dfs.Attr, error) { return fs.askHidden(ctx, about, req) })
 	if text, isTime := strings.CutPrefix(name, "@"); isTime && parent.Slot() == dfs.SlotSnapshots && (errors.Is(err, dfs.ENOENT) || attr.Type() == dfs.TypeLink) {
 		// Only this machine knows its zone.
 		switch t, terr := input.Moment(text, fs.cfg.Now()); {

@@ -81,7 +81,9 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	}
 	attr, known := fs.cachedAttr(ino)
 	if !known {
-		return nil, false
+		if attr, known = fs.old.TopXattrs(ino); !known {
+			return nil, false
+		}
 	}
 	flag := uint32(0)
 	switch name {

@@ -457,7 +457,23 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		errno, err := verdict(err)
 		return &metapb.ReadDirReply{Errno: errno}, err
 	}
-	return listing(&list, leases), nil
+	out := listing(&list, leases)
+	if req.Extents && dfs.Ino(req.Ino).InSnapshot() {
+		err = s.read(ctx, func(v meta.View) error { return addExtents(v, &list, out) })
+	}
+	return out, err
+}
+
+// addExtents gives the small files of a listing their extents. It needs no leases, because they are in a snapshot.
+func addExtents(v meta.View, list *meta.Listing, out *metapb.ReadDirReply) error {
+	for i := range list.Entries {
+		extents, err := allExtents(v, &list.Entries[i].Attr)
+		if _, failure := verdict(err); failure != nil {
+			return failure
+		}
+		out.Entries[i].Extents = rpc.ExtentsToProto(extents)
+	}
+	return nil
 }
 
 // prefetchDir is ReadDir for a client that expects requests for the entries. It grants speculative leases.

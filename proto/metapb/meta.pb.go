@@ -5849,6 +5849,7 @@ type ReadDirRequest struct {
 	// which other sessions have exclusive leases, and nothing when the folder is one of these.
 	Hint          bool   `protobuf:"varint,6,opt,name=hint,proto3" json:"hint,omitempty"`
 	PlusOptional  bool   `protobuf:"varint,7,opt,name=plus_optional,json=plusOptional,proto3" json:"plus_optional,omitempty"` // the client can do without some attributes, as a kernel can
+	Extents       bool   `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                               // with plus, in a snapshot: with the extents of small files
 	Session       uint64 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                              // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5929,6 +5930,13 @@ func (x *ReadDirRequest) GetHint() bool {
 func (x *ReadDirRequest) GetPlusOptional() bool {
 	if x != nil {
 		return x.PlusOptional
+	}
+	return false
+}
+
+func (x *ReadDirRequest) GetExtents() bool {
+	if x != nil {
+		return x.Extents
 	}
 	return false
 }
@@ -6031,6 +6039,7 @@ type DirEntry struct {
 	Type          uint32                 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`
 	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"`
 	Attr          *Attr                  `protobuf:"bytes,5,opt,name=attr,proto3" json:"attr,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,6,rep,name=extents,proto3" json:"extents,omitempty"` // all of them, or none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6096,6 +6105,13 @@ func (x *DirEntry) GetCookie() uint64 {
 func (x *DirEntry) GetAttr() *Attr {
 	if x != nil {
 		return x.Attr
+	}
+	return nil
+}
+
+func (x *DirEntry) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
 	}
 	return nil
 }
@@ -9773,7 +9789,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"`\n" +
 	"\bNearFile\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
-	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\xde\x01\n" +
+	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\xf8\x01\n" +
 	"\x0eReadDirRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\x12\x14\n" +
@@ -9782,6 +9798,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04cred\x18\x05 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x12\n" +
 	"\x04hint\x18\x06 \x01(\bR\x04hint\x12#\n" +
 	"\rplus_optional\x18\a \x01(\bR\fplusOptional\x12\x18\n" +
+	"\aextents\x18\b \x01(\bR\aextents\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xd2\x01\n" +
 	"\fReadDirReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12/\n" +
@@ -9789,13 +9806,14 @@ const file_meta_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\bR\x03end\x12\x16\n" +
 	"\x06parent\x18\x04 \x01(\x04R\x06parent\x12%\n" +
 	"\x04attr\x18\x05 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\x83\x01\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\xb2\x01\n" +
 	"\bDirEntry\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04type\x18\x03 \x01(\rR\x04type\x12\x16\n" +
 	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12%\n" +
-	"\x04attr\x18\x05 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\"=\n" +
+	"\x04attr\x18\x05 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
+	"\aextents\x18\x06 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"=\n" +
 	"\x0fReadlinkRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"=\n" +
@@ -10297,109 +10315,110 @@ var file_meta_proto_depIdxs = []int32{
 	4,   // 82: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
 	9,   // 83: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
 	4,   // 84: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 85: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 86: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 87: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	54,  // 88: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 89: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 90: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	93,  // 91: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	95,  // 92: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	124, // 93: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	93,  // 94: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	106, // 95: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	108, // 96: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	112, // 97: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	126, // 98: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	127, // 99: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 100: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 101: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 102: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	108, // 103: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	125, // 104: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	125, // 105: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	108, // 106: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 107: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 108: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 109: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	38,  // 110: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 111: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 112: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 113: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	62,  // 114: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	64,  // 115: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	67,  // 116: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	69,  // 117: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	71,  // 118: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	74,  // 119: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	77,  // 120: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	79,  // 121: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	81,  // 122: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	91,  // 123: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	85,  // 124: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	87,  // 125: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	89,  // 126: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	83,  // 127: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 128: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 129: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 130: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 131: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	96,  // 132: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	98,  // 133: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	100, // 134: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	102, // 135: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	103, // 136: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	105, // 137: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	109, // 138: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	111, // 139: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 140: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	117, // 141: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	119, // 142: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	114, // 143: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	115, // 144: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 145: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 146: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	37,  // 147: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	39,  // 148: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 149: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 150: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	65,  // 151: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	63,  // 152: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	65,  // 153: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	68,  // 154: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	70,  // 155: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	72,  // 156: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	75,  // 157: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	78,  // 158: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	80,  // 159: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	82,  // 160: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	92,  // 161: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	86,  // 162: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	88,  // 163: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	90,  // 164: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	84,  // 165: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 166: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 167: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 168: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 169: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	97,  // 170: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	99,  // 171: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	101, // 172: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	94,  // 173: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	104, // 174: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	107, // 175: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	110, // 176: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	113, // 177: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 178: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	118, // 179: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	120, // 180: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	116, // 181: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	116, // 182: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	145, // [145:183] is the sub-list for method output_type
-	107, // [107:145] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	6,   // 85: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 86: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 87: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 88: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	54,  // 89: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 90: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 91: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	93,  // 92: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	95,  // 93: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	124, // 94: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	93,  // 95: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	106, // 96: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	108, // 97: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	112, // 98: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	126, // 99: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	127, // 100: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 101: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 102: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 103: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	108, // 104: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	125, // 105: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	125, // 106: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	108, // 107: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 108: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 109: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 110: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	38,  // 111: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 112: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 113: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 114: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	62,  // 115: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	64,  // 116: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	67,  // 117: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	69,  // 118: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	71,  // 119: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	74,  // 120: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	77,  // 121: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	79,  // 122: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	81,  // 123: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	91,  // 124: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	85,  // 125: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	87,  // 126: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	89,  // 127: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	83,  // 128: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 129: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 130: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 131: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 132: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	96,  // 133: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	98,  // 134: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	100, // 135: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	102, // 136: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	103, // 137: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	105, // 138: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	109, // 139: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	111, // 140: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 141: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	117, // 142: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	119, // 143: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	114, // 144: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	115, // 145: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 146: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 147: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	37,  // 148: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	39,  // 149: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 150: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 151: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	65,  // 152: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	63,  // 153: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	65,  // 154: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	68,  // 155: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	70,  // 156: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	72,  // 157: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	75,  // 158: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	78,  // 159: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	80,  // 160: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	82,  // 161: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	92,  // 162: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	86,  // 163: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	88,  // 164: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	90,  // 165: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	84,  // 166: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 167: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 168: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 169: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 170: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	97,  // 171: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	99,  // 172: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	101, // 173: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	94,  // 174: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	104, // 175: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	107, // 176: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	110, // 177: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	113, // 178: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 179: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	118, // 180: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	120, // 181: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	116, // 182: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	116, // 183: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	146, // [146:184] is the sub-list for method output_type
+	108, // [108:146] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }

@@ -118,6 +118,9 @@ func TestSnapshotIsCachedUntilItLosesFiles(t *testing.T) {
 			}
 		}
 		ino := u.find(top.Ino, "0")
+		before := u.fs.Stats().Asked
+		u.want("the ACL of the root", errorOf(u.fs.GetXattr(t.Context(), root, top.Ino, dfs.XattrAccessACL)), dfs.ENODATA)
+		is(u, "calls for it", u.fs.Stats().Asked, before)
 		is(u, "the file is cached", u.fs.InLeasedSnapshot(ino), true)
 		c.removeSnapshot(number)
 		u.want("stat in a removed snapshot", errorOf(u.fs.GetAttr(t.Context(), ino)), dfs.ESTALE)

@@ -105,7 +105,7 @@ var table = []row{
 	{"client/internal/quota", ". internal/wait client/internal/lease client/internal/life client/internal/session proto/metapb rpc"},
 	{"client/internal/kernel", ". client/internal/data client/internal/lease client/internal/life internal/activity proto/metapb"},
 	{"client/internal/predict", ". internal/heuristic client/internal/data proto/metapb"},
-	{"client/internal/snapshot", ". client/internal/data client/internal/lease client/internal/predict client/internal/queue client/internal/session proto/metapb rpc"},
+	{"client/internal/snapshot", ". internal/heuristic client/internal/data client/internal/lease client/internal/predict client/internal/queue client/internal/session proto/metapb rpc"},
 	{"client/internal/trash", ". client/internal/lease client/internal/queue proto/metapb rpc"},
 	{"client/internal/move", ". internal/redundancy client/append client/fetch client/internal/life client/internal/session proto/metapb rpc"},
 	{"client/internal/atime", ". client/internal/life client/internal/queue client/internal/session internal/wait proto/metapb rpc"},

@@ -36,7 +36,7 @@ func (p *Follower) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
 	if n == nil || n.Recalled() {
 		return false, false, false
 	}
-	f := predict.LeasedFolder{Leased: true, Crowded: l.Crowded()}
+	f := predict.LeasedFolder{Leased: true, Room: l.Room(), Crowded: l.Crowded()}
 	if n.Cached {
 		f.Entries = n.Attr.Size
 	}
@@ -91,7 +91,7 @@ func (p *Follower) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest,
 		return 0, false
 	}
 	next = reply.Entries[len(reply.Entries)-1].Cookie
-	return next, next > req.Cookie && !reply.End && (!req.Hint || reply.Attr != nil && reply.Attr.Size <= predict.ListMost)
+	return next, next > req.Cookie && !reply.End && (!req.Hint || reply.Attr != nil && reply.Attr.Size <= max(predict.ListMost, p.Leases.Room()))
 }
 
 // prefetchNext requests the next entries of a large folder, if a program looks names up in the order of its listing.
@@ -122,7 +122,7 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 	}
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
-	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.Old.Begin(ctx, folder)
+	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.Old.BeginList(ctx, req)
 	at, reply, err := queue.Query(ctx, p.Changes, about, metapb.MetaClient.ReadDir, request)
 	if err == nil && lease.LacksChanges(p.Leases, reply.Entries) {
 		at, reply, err = queue.Query(ctx, p.Changes, lease.Anything, metapb.MetaClient.ReadDir, request)
@@ -136,7 +136,7 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 			attr := rpc.AttrFromProto(e.Attr)
 			p.Leases.CacheAttr(at, &attr)
 			p.NoteAttr(attr)
-			p.Old.Put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, nil)
+			p.Old.Put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, e.Extents)
 		}
 	}
 	return at, reply, nil

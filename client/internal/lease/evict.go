@@ -22,6 +22,12 @@ func (l *Table) bounds() (inodes, names int) {
 	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
 }
 
+// Room returns how many inodes the client caches.
+func (l *Table) Room() uint64 {
+	inodes, _ := l.bounds()
+	return uint64(inodes)
+}
+
 // WakeEvictLocked wakes evictLoop if too much is cached.
 //
 // +checklocks:l.Mu

@@ -25,20 +25,42 @@ func (at NameIn) inSnapshot() string {
 	return strconv.FormatUint(uint64(at.Parent), 32) + "/" + at.Name
 }
 
-// CacheInSnapshot caches a reply, if the lease on a snapshot still has the name that it had before the request. at is empty if the
-// reply is about no name, and attr is empty for an absent name.
-func (l *Table) CacheInSnapshot(snapshot dfs.Ino, under uint64, at NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+// InSnapshot says where a reply is cached.
+type InSnapshot struct {
+	Lease dfs.Ino // see dfs.SnapshotLease
+	Name  uint64  // that it had before the request
+	Part  int64   // the snapshot gets this part of the memory
+}
+
+// SnapshotRoom returns how many files of a snapshot fit into a part of the memory.
+func (l *Table) SnapshotRoom(part int64) int {
+	return int(l.Metadata.Load() / snapshotFileBytes / part)
+}
+
+// EmptySnapshot forgets all files of a snapshot.
+func (l *Table) EmptySnapshot(snapshot dfs.Ino) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	n := l.inodes[snapshot]
-	if under == 0 || n.Name() != under {
+	if n := l.inodes[snapshot]; n != nil {
+		l.dropNames(n)
+		n.files = map[dfs.Ino]*SnapshotFile{}
+	}
+}
+
+// CacheInSnapshot caches a reply, if the lease on a snapshot still has the name that it had before the request. at is empty if the
+// reply is about no name, and attr is empty for an absent name.
+func (l *Table) CacheInSnapshot(in InSnapshot, at NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.inodes[in.Lease]
+	if in.Name == 0 || n.Name() != in.Name {
 		return
 	}
 	if n.files == nil {
 		n.files = map[dfs.Ino]*SnapshotFile{}
 	}
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(l.Metadata.Load() / snapshotFileBytes)
+	most := l.SnapshotRoom(in.Part)
 	for name, ino := range n.Names {
 		if len(n.Names) < most {
 			break

@@ -12,7 +12,7 @@ import (
 const (
 	listFirst = 2        // lookups in a folder that show that a program goes through it
 	listPays  = 128      // so many entries cost about as much as one lookup
-	ListMost  = 16 << 10 // entries of the largest folder that is listed
+	ListMost  = 16 << 10 // entries of a folder that is listed even if the cache is smaller
 	listSteps = 2        // lookups in the order of a larger folder's listing that show that a program follows it
 	listStep  = 32       // entries from one of those to the next, about, at most
 	listTired = 6        // times that the price doubles after lists that did not help
@@ -35,7 +35,8 @@ type listing struct {
 type LeasedFolder struct {
 	Leased  bool
 	Entries uint64
-	Crowded bool // new leases soon make the client evict old ones
+	Room    uint64 // inodes that fit into the cache
+	Crowded bool   // new leases soon make the client evict old ones
 }
 
 // LookedUp counts a lookup that the leader has answered. cookie is that of the name; 0: it has none.
@@ -63,7 +64,7 @@ func (a *Advisor) LookedUp(parent dfs.Ino, f LeasedFolder, cookie uint64) {
 // BeginList reports whether listing a whole folder pays, when the client is about to look a name up. EndList must follow.
 func (a *Advisor) BeginList(parent dfs.Ino, f LeasedFolder) bool {
 	h := a.of[parent]
-	if h == nil || h.listing.running || f.Entries > ListMost {
+	if h == nil || h.listing.running || f.Entries > max(ListMost, f.Room) {
 		return false
 	}
 	s := &h.listing

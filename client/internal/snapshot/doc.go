@@ -1,4 +1,4 @@
-// Package snapshot caches the files of the one snapshot that a client serves, under one lease for all of them.
+// Package snapshot caches the files of snapshots, under one lease for each snapshot.
 //
 // It asks the leader, and keeps the replies in the table of leases.
 package snapshot
