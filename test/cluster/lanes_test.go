@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/binary"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -100,4 +101,22 @@ func TestSyncedBytesInSeveralOpenChunksOutliveFaults(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStreamInSeveralChunksHasNoGapWhenDisksRunFull(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 4, Drives: solidDrives}, func(t *testing.T, c *Cluster) {
+		u, data := user{t, "A", c.Dial()}, sparse(1, 24<<20)
+		f := u.file(dfs.RootIno, "f")
+		u.syncs(f, data[:6<<20], 0)
+		for _, s := range c.chunks {
+			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "chunks/*/*", After: 3, Err: syscall.ENOSPC})
+		}
+		_, _ = f.Write(t.Context(), data[6<<20:], 6<<20) // fsync reports it
+		u.want("fsync", f.Fsync(t.Context(), true), dfs.ENOSPC)
+		f.Release()
+		time.Sleep(5 * time.Second)
+		b := user{t, "B", c.Client()}
+		b.reads("/f", data[:max(b.attr(f.Ino()).Size, 6<<20)])
+		c.ok(u.fs.Close())
+	})
 }
