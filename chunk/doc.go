@@ -15,6 +15,7 @@
 //
 // Lock order:
 //
+//	fragment.writeMu > spread.mu
 //	fragment.writeMu > fragment.mu
 //	fragment.writeMu > backlog.mu
 //	fragment.writeMu > directWrites.mu

@@ -33,6 +33,7 @@ type File struct {
 	flags    uint32
 	cred     dfs.Cred
 	released atomic.Bool
+	ahead    fetch.Reader
 	noAtime  atomic.Bool
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
 	striping predict.Striping          // in.writing guards it
@@ -47,7 +48,6 @@ type File struct {
 	lockLosses uint64 // locks.Lost.Losses at its open or its last lock; in.mu guards it
 
 	mu              sync.Mutex
-	ahead           fetch.Reader
 	reported        uint64 // lost writes up to this one were reported by fsync
 	reportedByClose uint64 // and up to this one by a close of a descriptor
 }

@@ -1,5 +1,9 @@
 // Package fetch fills buffers from extents: from its cache, or from the chunk servers. It knows no inode and no lease,
 // because committed bytes never change. It is the reading twin of package append.
+//
+// Lock order:
+//
+//	Reader.mu > flow.mu
 package fetch
 
 import (
