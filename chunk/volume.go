@@ -227,7 +227,7 @@ func readBack(f disk.File, want []byte) error {
 
 // suspectAfter has the next look try the disk, if the error of a write may concern the whole disk.
 func (v *volume) suspectAfter(err error) {
-	if unreadable(err) {
+	if unreadable(err) || errors.Is(err, os.ErrPermission) {
 		v.suspect.Store(true)
 	}
 }

@@ -98,3 +98,26 @@ func (kp *Keeper) cautiousState(m *dfs.ClusterMap, doubts map[dfs.NodeID]string)
 	}
 	return st
 }
+
+// Unwritable counts the groups that have too few servers for writes without some more. A server whose disks have failed stays up
+// for reads, and does not count either.
+func (kp *Keeper) Unwritable(m *dfs.ClusterMap, without map[dfs.NodeID]bool) (groups int) {
+	failed, givenUp := map[dfs.NodeID]bool{}, GivenUp(m)
+	if g := kp.cfg.Gossip(); g != nil {
+		for _, x := range g.Members() {
+			failed[x.ID] = x.Free == 0 && x.Trouble&(gossip.DiskHung|gossip.DiskUnreadable) != 0
+		}
+	}
+	for pg, acting := range m.Acting {
+		left := 0
+		for _, id := range acting {
+			if id != 0 && !without[id] && !failed[id] {
+				left++
+			}
+		}
+		if left < pg.Layout().MinWrite() && !slices.Contains(givenUp, pg.Layout()) {
+			groups++
+		}
+	}
+	return groups
+}

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -207,19 +208,8 @@ func (kp *Keeper) Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]
 			stopping[x.ID], hint = true, ": wait until "+x.Name+" is back from its maintenance, or end that with --end"
 		}
 	}
-	groups, givenUp := 0, GivenUp(m)
-	for pg, acting := range m.Acting {
-		left := 0
-		for _, id := range acting {
-			if id != 0 && !without[id] && !stopping[id] {
-				left++
-			}
-		}
-		if left < pg.Layout().MinWrite() && !slices.Contains(givenUp, pg.Layout()) {
-			groups++
-		}
-	}
-	if groups > 0 {
+	maps.Copy(stopping, without)
+	if groups := kp.Unwritable(m, stopping); groups > 0 {
 		return status.Errorf(codes.FailedPrecondition, "%d placement groups would have too few servers for writes%s", groups, hint)
 	}
 	return nil

@@ -208,6 +208,18 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 	if slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return x.State == dfs.ServerDown.String() }) {
 		next = d.downAdvice()
 	}
+	failed := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool {
+		return x.State == dfs.ServerUp.String() && (x.DiskHung || x.DiskUnreadable)
+	})
+	if l := d.s.leading.Load(); l != nil && failed {
+		groups := l.keeper.Unwritable(d.s.mapNow(), nil)
+		for _, g := range d.Groups {
+			groups -= int(g.Unwritable)
+		}
+		if groups > 0 {
+			d.say("PG_UNWRITABLE", critical, "mend the disks that 'dfs disks list' shows as failed, or add chunk servers", "%d placement groups have too few working disks for writes", groups)
+		}
+	}
 	for _, g := range d.Groups {
 		if unused[dfs.Layout(g.Layout)] {
 			continue

@@ -99,6 +99,20 @@ func TestOtherPageInEachCopyCostsNoFile(t *testing.T) {
 	}
 }
 
+func TestServersThatTakeNoWritesCountForMaintenanceAndStatus(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		defer c.Disk("chunk-1").Fail(disk.Rule{Op: disk.OpWrite, Path: "*", Err: syscall.EPERM})()
+		time.Sleep(time.Minute)
+		c.names("DISK_UNREADABLE", "chunk-1")
+		if c.change(&adminpb.SetServerRequest{Name: "chunk-3", Change: adminpb.SetServerRequest_MAINTENANCE, ForNanos: int64(time.Hour)}) == nil {
+			t.Error("a server may stop that writes need")
+		}
+		defer c.Disk("chunk-2").Fail(disk.Rule{Path: "*", Err: syscall.EROFS})()
+		time.Sleep(time.Minute)
+		c.names("PG_UNWRITABLE", "working disks")
+	})
+}
+
 // An admin mounts a dying disk read-only, to save the last copies.
 func TestServerStartsOnAReadOnlyDisk(t *testing.T) {
 	inMemory(t, Options{Masters: 1, Security: metaserver.SecurityOffered}, func(t *testing.T, c *Cluster) {
