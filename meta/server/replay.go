@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"dfs"
@@ -29,6 +30,7 @@ const (
 	replayMax     = 3 * time.Second // then the leader abandons the session
 	replayPause   = time.Second     // between its attempts from then on
 	replayFiles   = 1024            // in one command
+	replayChunks  = 32              // that are read at once
 	replayTries   = 5
 )
 
@@ -79,11 +81,16 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 	var commits []meta.ChunkCommit
 	var unread unreadError
 	few := l.s.node.Level() >= meta.LevelOf(&meta.Replay{Few: true})
+	chunks = slices.DeleteFunc(chunks, func(c meta.Chunk) bool { return nonce.IsCautious(session.Nonce) && c.ID.Layout().Parity() == 0 })
+	copies := make([][]sealedCopy, len(chunks))
+	var sealing errgroup.Group // at once, or a hung server would cost its timeout for each
+	sealing.SetLimit(replayChunks)
 	for i := range chunks {
-		if nonce.IsCautious(session.Nonce) && chunks[i].ID.Layout().Parity() == 0 {
-			continue
-		}
-		found, commit, all, err := l.intents(ctx, m, &chunks[i])
+		sealing.Go(func() error { copies[i] = l.sealCopies(ctx, m, &chunks[i]); return nil })
+	}
+	_ = sealing.Wait()
+	for i := range chunks {
+		found, commit, all, err := l.intents(ctx, m, &chunks[i], copies[i])
 		if err != nil {
 			unread = unreadError{fmt.Errorf("the last fsyncs of session %s: chunk %s: %w", id, chunks[i].ID, err), append(unread.layouts, chunks[i].ID.Layout())}
 			continue
@@ -149,13 +156,12 @@ func (l *leadership) unsent(ctx context.Context, id dfs.SessionID, files []meta.
 	return left, err
 }
 
-// intents seals a chunk, and returns a commit of each piece of a file that the intents in the chunk name. They include
+// intents returns a commit of each piece of a file that the intents in a sealed chunk name. They include
 // pieces below the committed end: a commit of one file may cover records with unsent pieces of another. all is false when
 // a server with a copy has not answered, and the others are too few for a write.
-func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk) (files []meta.FileCommit, commit meta.ChunkCommit, all bool, err error) {
+func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk, copies []sealedCopy) (files []meta.FileCommit, commit meta.ChunkCommit, all bool, err error) {
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
-	copies := l.sealCopies(ctx, m, c)
 	answered, gapless, restarted := 0, 0, false
 	for i, x := range copies {
 		if x.err != nil {
