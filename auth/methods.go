@@ -53,6 +53,8 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Objects/Registered":      {S3, Admin},
 	"/dfs.meta.v1.Objects/PutBucket":       {S3, Admin},
 	"/dfs.meta.v1.Objects/Buckets":         {S3, Viewer, Admin},
+	"/dfs.meta.v1.Objects/SetVersioning":   {S3, Admin},
+	"/dfs.meta.v1.Objects/SetKeyPolicy":    {Admin},
 	"/dfs.meta.v1.Objects/AddAccessKey":    {Admin},
 	"/dfs.meta.v1.Objects/RemoveAccessKey": {Admin},
 	"/dfs.meta.v1.Objects/AccessKeys":      {Viewer, Admin},

@@ -1,9 +1,10 @@
 package fuse
 
 import (
-	"dfs"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"dfs"
+	"dfs/object"
 )
 
 // Places in a listing, as for lseek(2) and telldir(3). 0 is before ".". The place behind an entry
@@ -119,7 +120,7 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		}
 		for i := range list.Entries {
 			e := &list.Entries[i]
-			if p.omit != nil && p.omit(*e) {
+			if e.Name == object.UploadsName || p.omit != nil && p.omit(*e) { // closed uploads would stop tar and du
 				p.place = e.Cookie
 			} else if !p.put(gofuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}, &e.Attr) {
 				return nil

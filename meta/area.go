@@ -252,8 +252,8 @@ func (v View) Within(area dfs.Ino) View {
 	return v
 }
 
-// root returns the folder at which paths begin.
-func (v View) root() dfs.Ino {
+// Root returns the folder at which paths begin.
+func (v View) Root() dfs.Ino {
 	if v.within != 0 {
 		return v.within
 	}

@@ -43,7 +43,7 @@ func (v View) present() View {
 
 // isTop reports whether the view has nothing above a folder.
 func (v View) isTop(folder dfs.Ino) bool {
-	return folder == v.root() || v.Scope != nil && folder == v.Scope.Area
+	return folder == v.Root() || v.Scope != nil && folder == v.Scope.Area
 }
 
 // failing is a Reader that has only an error.

@@ -328,7 +328,9 @@ func (c *cloner) copyNamed() error {
 	err := EachOf(c.old.Rows.Scan, row.KindInode, sorted, func(n *clonedName) uint64 { return uint64(n.Ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
 		from, err := c.old.Named(same[0].Ino, row)
 		for _, n := range same {
-			n.from = from
+			if !CloneSkips(n.Name, from, c.tx.memo.level) {
+				n.from = from
+			}
 		}
 		return true, err
 	})

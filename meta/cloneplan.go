@@ -3,6 +3,7 @@ package meta
 import (
 	"dfs"
 	"dfs/meta/row"
+	"dfs/object"
 )
 
 // This file decides whether a user may clone a tree, and what the clone needs.
@@ -64,4 +65,9 @@ func CloneOwners(j *TreeJob, from *row.Inode) (dfs.Account, uint32) {
 		return a, from.Mode &^ (modeSetuid | modeSetgid | ModeSticky)
 	}
 	return a, from.Mode
+}
+
+// CloneSkips reports whether a clone leaves an entry out: the unfinished uploads of a bucket are closed to its users.
+func CloneSkips(name string, in *row.Inode, level uint32) bool {
+	return name == object.UploadsName && in != nil && in.S3.Uploads && level >= TrustLevel
 }

@@ -24,13 +24,13 @@ func (o *Draft) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if err := cmp.Or(tx.checkIno(o.Ino), tx.checkLayout(o.Layout, w.dir)); err != nil {
+	if err := cmp.Or(tx.checkIno(o.Ino), tx.checkLayout(o.Layout, w.Dir)); err != nil {
 		return Reply{}, err
 	}
 	in := tx.newInode(o.Ino, dfs.TypeFile|0o600)
-	in.Layout, in.Area, in.Nlink, in.Expired = o.Layout, w.dir.Area, 0, o.Joins
-	tx.awaitName(in, w.dir)
-	inheritGroup(in, w.dir, &tx.c.Cred)
+	in.Layout, in.Area, in.Nlink, in.Expired = o.Layout, w.Dir.Area, 0, o.Joins
+	tx.awaitName(in, w.Dir)
+	inheritGroup(in, w.Dir, &tx.c.Cred)
 	tx.created(in)
 	return tx.attr(in), tx.orphan(in.Ino)
 }

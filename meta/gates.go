@@ -85,7 +85,7 @@ type gates struct {
 
 // gatesOf finds the gates of a folder in a view that behind has returned.
 func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
-	today, top := *v.today, v.root()
+	today, top := *v.today, v.Root()
 	v.today, v.within = nil, 0
 	g.then = Version{folder, v}
 	last, err := today.Latest(folder.Ino)
@@ -183,7 +183,7 @@ func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
 // CouldReach fails with EACCES unless a user owned a folder of a snapshot's view, or could walk there from the root. It is the
 // check for an access key that is newer than the snapshot: the key opens the folders above, but not for the past.
 func (v View) CouldReach(folder dfs.Ino, cred *dfs.Cred) error {
-	top := v.root()
+	top := v.Root()
 	v.today, v.within = nil, 0
 	in, err := v.ExistingInode(folder)
 	if err != nil || in.UID == cred.UID {

@@ -61,7 +61,7 @@ func (v View) charges(c *Command) (from, to row.Charge, err error) {
 	case *CopyRange:
 		return v.chargesOfCopy(op)
 	case *Publish:
-		to, err = v.chargeOfPublish(op, &cred)
+		return v.chargesOfPublish(op, &cred)
 	case *Draft:
 		if !op.Joins {
 			to, err = v.chargeOfCreate(&Create{Parent: op.Folder}, &cred)

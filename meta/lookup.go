@@ -67,7 +67,7 @@ func (v View) Resolve(cred dfs.Cred, path string) (dfs.Attr, error) {
 	if len(path) >= dfs.PathMax {
 		return dfs.Attr{}, dfs.ENAMETOOLONG
 	}
-	at, err := v.ExistingInode(v.root())
+	at, err := v.ExistingInode(v.Root())
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -91,7 +91,7 @@ func (v View) Resolve(cred dfs.Cred, path string) (dfs.Attr, error) {
 			}
 			target := at.Target
 			if at = dir; strings.HasPrefix(target, "/") {
-				if at, err = v.ExistingInode(v.root()); err != nil {
+				if at, err = v.ExistingInode(v.Root()); err != nil {
 					return dfs.Attr{}, err
 				}
 			}

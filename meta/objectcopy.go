@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta/row"
 	"dfs/object"
 )
@@ -44,19 +43,19 @@ func (v View) storedXattr(in *row.Inode, name string) (string, error) {
 }
 
 // digest returns the digest of an object, or of a copy of one.
-func (r *keyReader) digest(in *row.Inode) (object.Digest, error) {
-	if in.S3.Digest.ETag != "" || !in.IsFile() || r.uploads {
+func (r *KeyReader) Digest(in *row.Inode) (object.Digest, error) {
+	if in.S3.Digest.ETag != "" || !in.IsFile() || r.Uploads {
 		return in.S3.Digest, nil
 	}
-	value, err := r.v.storedXattr(in, object.DigestXattr)
+	value, err := r.V.storedXattr(in, object.DigestXattr)
 	if value == "" {
 		return object.Digest{}, err
 	}
-	if edited, err := r.v.storedXattr(in, editedXattr); edited != "" || err != nil {
+	if edited, err := r.V.storedXattr(in, editedXattr); edited != "" || err != nil {
 		return object.Digest{}, err
 	}
 	d := object.DigestOf(value, &in.Attr)
-	level, _, err := r.v.Level()
+	level, _, err := r.V.Level()
 	if d.ETag != "" && level < TrustLevel { // older masters compare the conditions of writes with this ETag
 		d.ETag = object.ETagOf(&in.Attr, object.Digest{})
 	}
@@ -187,22 +186,4 @@ func (tx *tx) endDigest(in, before *row.Inode, digest string) (err error) {
 	}
 	in.S3.DigestRow = false
 	return cmp.Or(err, tx.dropDataXattrs(in, grantsXattr))
-}
-
-// CheckReplaced refuses the removal of a name unless it is a replaced object that a sticky folder leaves to the user.
-// A file whose bytes are not from S3 never counts.
-func (v View) CheckReplaced(folder dfs.Ino, name string, uid uint32) error {
-	r := keyReader{v: v, inode: v.InodeRow}
-	dir, err := v.ExistingInode(folder)
-	if err != nil {
-		return err
-	}
-	old, err := r.named(dir, name)
-	if old == nil || !old.S3.Outdone || access.Sticks(&dir.Attr, &old.Attr, &dfs.Cred{UID: uid}) {
-		return orVerdict(err, dfs.ENOENT)
-	}
-	if d, err := r.digest(old); d.ETag == "" {
-		return orVerdict(err, dfs.ENOENT)
-	}
-	return nil
 }

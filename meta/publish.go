@@ -33,16 +33,17 @@ type Publish struct {
 // publishing is what a Publish replaces.
 type publishing struct {
 	occupants
-	aside occupant // an object that has the name of the first new folder, and gets its escaped name
-	acl   []byte   // of the replaced file
+	aside occupant   // an object that has the name of the first new folder, and gets its escaped name
+	acl   []byte     // of the replaced file
+	heir  *row.Inode // see Publish.heirOf
 }
 
 func (p *publishing) replaces() bool { return p.object != nil && p.object.IsFile() }
 
 // planPublish makes the checks that depend on the folder.
-func (r *keyReader) planPublish(dir *row.Inode, s *Spot, c *object.Condition) (p publishing, err error) {
+func (r *KeyReader) planPublish(dir *row.Inode, s *Spot, c *object.Condition) (p publishing, err error) {
 	if !s.Unmade { // the gateway has checked the rights at the key of the upload
-		err = r.may(dir, MayWrite|MayExec)
+		err = r.May(dir, MayWrite|MayExec)
 	}
 	switch {
 	case err != nil:
@@ -60,17 +61,17 @@ func (r *keyReader) planPublish(dir *row.Inode, s *Spot, c *object.Condition) (p
 }
 
 // inTheWay returns the object under the name of a missing folder. A file from a mount keeps its name, because programs know it.
-func (r *keyReader) inTheWay(dir *row.Inode, s *Spot) (occupant, error) {
+func (r *KeyReader) inTheWay(dir *row.Inode, s *Spot) (occupant, error) {
 	if dir.Nlink >= dfs.LinkMax {
 		return occupant{}, dfs.EMLINK
 	}
 	names := s.Names()
-	in, err := r.named(dir, names[0])
+	in, err := r.Named(dir, names[0])
 	if err != nil || in == nil {
 		return occupant{}, err
 	}
-	d, err := r.digest(in)
-	if level, _, failure := r.v.Level(); err != nil || failure != nil {
+	d, err := r.Digest(in)
+	if level, _, failure := r.V.Level(); err != nil || failure != nil {
 		return occupant{}, cmp.Or(err, failure)
 	} else if level < TrustLevel {
 		d = in.S3.Digest
@@ -78,16 +79,16 @@ func (r *keyReader) inTheWay(dir *row.Inode, s *Spot) (occupant, error) {
 	if !in.IsFile() || d.ETag == "" || len(names) == 1 || in.S3.Long != "" && in.S3.Long != names[0] && object.IsHashed(names[1]) {
 		return occupant{}, object.InTheWay
 	}
-	if other, err := r.named(dir, names[1]); err != nil || other != nil {
+	if other, err := r.Named(dir, names[1]); err != nil || other != nil {
 		return occupant{}, orVerdict(err, object.InTheWay)
 	}
 	return occupant{names[0], in}, nil
 }
 
-func (r *keyReader) mayRemove(dir *row.Inode, list []occupant) (err error) {
+func (r *KeyReader) mayRemove(dir *row.Inode, list []occupant) (err error) {
 	for _, o := range list {
-		if o.in != nil && !(r.uploads && dir.S3.Uploads) {
-			err = cmp.Or(err, r.v.mayRemove(r.cred, dir, o.in))
+		if o.in != nil && !(r.Uploads && dir.S3.Uploads) {
+			err = cmp.Or(err, r.V.mayRemove(r.Cred, dir, o.in))
 		}
 	}
 	return err
@@ -95,7 +96,7 @@ func (r *keyReader) mayRemove(dir *row.Inode, list []occupant) (err error) {
 
 // reach returns the deepest folder of a key. The leader has locked the names of the spot, so only earlier commands of
 // the same request can have made further ones.
-func (tx *tx) reach(s Spot) (*keyReader, Way, error) {
+func (tx *tx) reach(s Spot) (*KeyReader, Way, error) {
 	if tx.tally == nil || len(s.Key) > object.UploadKeyMax || !object.IsText(s.Key) {
 		return nil, Way{}, dfs.EINVAL
 	}
@@ -103,8 +104,8 @@ func (tx *tx) reach(s Spot) (*keyReader, Way, error) {
 	if err != nil || dir == nil || dir.Nlink == 0 || !dir.IsDir() {
 		return nil, Way{}, orVerdict(err, object.Moved)
 	}
-	r := &keyReader{v: tx.v, cred: &tx.c.Cred, uploads: s.Uploads, inode: tx.inode}
-	w, err := r.walk(dir, s)
+	r := &KeyReader{V: tx.v, Cred: &tx.c.Cred, Uploads: s.Uploads, Inode: tx.inode}
+	w, err := r.Walk(dir, s)
 	return r, w, err
 }
 
@@ -116,14 +117,14 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	p, err := r.planPublish(w.dir, &w.Spot, &o.If)
+	p, err := r.planPublish(w.Dir, &w.Spot, &o.If)
 	if err != nil {
 		return Reply{}, err
 	}
 	if o.Keeps != 0 {
 		return o.relabel(tx, p.object)
 	}
-	in, err := o.file(tx, w.dir)
+	in, err := o.file(tx, w.Dir)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -140,9 +141,12 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		}
 	}
 
-	dir, part := w.dir, w.Key
+	if p.heir, err = o.heirOf(r, w.Dir, p.object, tx.memo.level); err != nil {
+		return Reply{}, err
+	}
+	dir, part := w.Dir, w.Key
 	if w.Deep() {
-		if dir, part, err = o.makeFolders(tx, &w, p.aside); err != nil {
+		if dir, part, err = o.makeFolders(tx, &w, &p); err != nil {
 			return Reply{}, err
 		}
 		p.free = object.Name(part)
@@ -225,9 +229,9 @@ func (o *Publish) file(tx *tx, dir *row.Inode) (in *row.Inode, err error) {
 }
 
 // makeFolders makes the missing folders of a key, and returns the last one with the rest of the key.
-func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *row.Inode, key string, err error) {
-	dir, key = w.dir, w.Key
-	if aside.in != nil {
+func (o *Publish) makeFolders(tx *tx, w *Way, p *publishing) (dir *row.Inode, key string, err error) {
+	dir, key = w.Dir, w.Key
+	if aside := p.aside; aside.in != nil {
 		tx.change(aside.in)
 		if err = tx.takeName(dir, aside); err == nil {
 			err = tx.putName(dir, occupant{object.Escaped(aside.name), aside.in}, aside.name)
@@ -238,7 +242,9 @@ func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *row.Inode, k
 	}
 	for part, rest := object.Cut(key); object.IsFolder(part) && err == nil; part, rest = object.Cut(key) {
 		dir, err = o.makeFolder(tx, dir, object.Name(part), part, strings.Count(key, "/") <= int(o.Rights.Closed))
-		key = rest
+		if key = rest; err == nil && p.heir != nil && o.Rights.Closed == 0 {
+			dir.UID, dir.GID = p.heir.UID, p.heir.GID
+		}
 	}
 	return dir, key, err
 }
@@ -278,8 +284,40 @@ func (o *Publish) name(tx *tx, in, dir *row.Inode, part string, p *publishing) (
 	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
 		in.Mode &^= 0o077
 	}
-	inheritGroup(in, dir, &tx.c.Cred)
+	if inheritGroup(in, dir, &tx.c.Cred); p.heir != nil {
+		in.UID, in.GID = p.heir.UID, p.heir.GID
+	}
 	return cmp.Or(err, o.setRights(tx, in, dir, p), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
+}
+
+// heirOf returns the inode whose owner and group a new file gets; nil: it gets those of the user. That is the replaced file, if
+// the user could as well have written into it. What root adds belongs to the owner of the folder.
+func (o *Publish) heirOf(r *KeyReader, dir, old *row.Inode, level uint32) (*row.Inode, error) {
+	switch {
+	case level < TrustLevel || o.Uploads || o.Rights.Restricts():
+	case old != nil && old.IsFile():
+		if err := r.V.May(old, r.Cred, MayWrite); err != nil && old.UID != r.Cred.UID {
+			return nil, FailureOf(err)
+		}
+		return old, nil
+	case root(r.Cred) && dir.UID != 0:
+		return dir, nil
+	}
+	return nil, nil
+}
+
+// keepRights lets all use the new file as they could use the one that it replaces. An ACL names a former owner.
+func (p *publishing) keepRights(tx *tx, in *row.Inode) error {
+	old := p.object
+	list, err := access.ParseACL(p.acl)
+	if in.Mode, in.GID = dfs.TypeFile|old.Mode&0o777, old.GID; in.UID != old.UID {
+		list = list.HandOver(&old.Attr)
+		in.Mode = dfs.TypeFile | list.Mode()
+	}
+	if list == nil || list.Minimal() {
+		return FailureOf(err)
+	}
+	return tx.putXattr(in, dfs.XattrAccessACL, list.Encode())
 }
 
 // setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats
@@ -325,7 +363,7 @@ func (tx *tx) outdoVerdict(dir *row.Inode, name string, mode uint32, taken error
 	if !dir.S3.Aside || mode&dfs.TypeMask != dfs.TypeFile || object.IsEscaped(name) || tx.memo.level < TrustLevel {
 		return nil
 	}
-	old, err := (&keyReader{v: tx.v, inode: tx.v.InodeRow}).named(dir, object.Escaped(name))
+	old, err := (&KeyReader{V: tx.v, Inode: tx.v.InodeRow}).Named(dir, object.Escaped(name))
 	if old == nil || !old.IsFile() || old.S3.Outdone {
 		return FailureOf(err)
 	}
@@ -341,8 +379,8 @@ func (tx *tx) outdo(dir *row.Inode, e row.Dentry) error {
 	if !dir.S3.Aside || e.Mode != dfs.TypeFile || object.IsEscaped(e.Name) {
 		return nil
 	}
-	r := keyReader{v: tx.v, inode: tx.inode}
-	old, err := r.named(dir, object.Escaped(e.Name))
+	r := KeyReader{V: tx.v, Inode: tx.inode}
+	old, err := r.Named(dir, object.Escaped(e.Name))
 	if old != nil && old.IsFile() && old.Ino != e.Ino && tx.v.mayChange(old, access.Alters) == nil {
 		old.S3.Outdone, old.Dirty, tx.outdoes = true, true, &Entrance{Folder: dir.Ino, Name: e.Name}
 	}
@@ -391,13 +429,37 @@ func (tx *tx) unmark(dir *row.Inode) error {
 }
 
 func (tx *tx) dropObjectXattrs(in *row.Inode) error {
-	list, err := tx.v.objectXattrs(in)
+	list, err := tx.v.ObjectXattrs(in)
 	for _, x := range list {
 		name := object.XattrPrefix + x.Name
 		in.XattrBytes -= uint32(len(name)) + 1
 		err = cmp.Or(err, tx.t.Delete(row.XattrKey(in.Ino, name)))
 	}
 	return err
+}
+
+// chargesOfPublish is chargeOfPublish for the user who gets the file, and with it the bytes of the draft.
+func (v View) chargesOfPublish(o *Publish, cred *dfs.Cred) (from, to row.Charge, err error) {
+	r := &KeyReader{V: v, Cred: cred, Inode: v.InodeRow}
+	to, err = v.chargeOfPublish(o, cred)
+	dir, dirErr := v.ExistingInode(o.Folder)
+	level, _, levelErr := v.Level()
+	if err = cmp.Or(err, dirErr, levelErr); err != nil {
+		return from, to, err
+	}
+	old, err := r.Object(&Way{Spot: o.Spot, Dir: dir})
+	heir, heirErr := o.heirOf(r, dir, old, level)
+	if err = cmp.Or(err, heirErr); err != nil || heir == nil {
+		return from, to, err
+	}
+	to.Account.UID, to.Account.GID = heir.UID, heir.GID
+	draft, err := v.InodeRow(o.Ino)
+	if draft != nil && o.Drafted {
+		draft.Expired = false
+		from = draft.Charge()
+		to.Use = to.Use.Plus(from.Use)
+	}
+	return from, to, err
 }
 
 // chargeOfPublish returns what the command adds to quotas. As with a rename, the replaced file counts until it is freed.

@@ -59,7 +59,7 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	if tx.memo.level >= 8 {
 		most = StepMax
 	}
-	extents, more, err := old.extents(from, in.Size, most)
+	extents, more, err := old.ExtentsOf(from, in.Size, most)
 	for _, e := range extents {
 		err = cmp.Or(err, tx.write(in, e))
 	}

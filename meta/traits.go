@@ -346,7 +346,7 @@ func (o *Unpublish) traits(f *Footprint) Traits {
 		n += 32 + len(e.Name)
 	}
 	f.spot(&o.Spot)
-	return Traits{Level: ObjectLevel, Bytes: n}
+	return Traits{Level: max(ObjectLevel, levelIf(o.If.Ino != 0, TrustLevel)), Bytes: n}
 }
 
 func (*Draft) traits(*Footprint) Traits { return Traits{Level: ObjectLevel} }

@@ -22,12 +22,12 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	if err != nil || o.Deep() {
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	}
-	dir := w.dir
+	dir := w.Dir
 	found, err := r.occupants(dir, o.Key)
 	if err != nil || found.object == nil && (len(found.files) == 0 || o.If != object.Condition{}) { // an outdone file goes too
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	}
-	if err := cmp.Or(r.may(dir, MayWrite|MayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
+	if err := cmp.Or(r.May(dir, MayWrite|MayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
 		return Reply{}, err
 	}
 	parents, err := o.emptied(tx, r, dir, &found)
@@ -41,14 +41,17 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	for i, parent := range parents {
 		err, dir = cmp.Or(err, tx.dropKeys(parent, occupant{o.Above[i].Name, dir})), parent
 	}
+	if dir.Size == 0 && !o.Uploads && tx.memo.level >= TrustLevel { // else the removal would make a key appear
+		dir.S3.Spent, dir.Dirty = true, true
+	}
 	return Reply{}, err
 }
 
 // emptied returns the parents of the folders that go with the key, the deepest first. A folder with settings of its
 // own stays, because the next key would make it again without them.
-func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *row.Inode, found *occupants) (parents []*row.Inode, err error) {
+func (o *Unpublish) emptied(tx *tx, r *KeyReader, dir *row.Inode, found *occupants) (parents []*row.Inode, err error) {
 	own := o.Key == ""
-	bare := own && dir.Size == 0 // the key is nothing but the folder
+	bare := own && dir.Size == 0 && tx.memo.level < TrustLevel // the key is nothing but the folder, and cannot go without it
 	if bare && dir.Ino == o.Bucket {
 		return nil, object.Stays
 	}
@@ -56,11 +59,11 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *row.Inode, found *occupan
 		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.Parent {
 			return nil, object.Moved
 		}
-		parent, err := r.inode(dir.Parent)
+		parent, err := r.Inode(dir.Parent)
 		if err != nil || parent == nil {
 			return nil, orVerdict(err, object.Moved)
 		}
-		if in, err := r.named(parent, o.Above[len(parents)].Name); err != nil || in != dir {
+		if in, err := r.Named(parent, o.Above[len(parents)].Name); err != nil || in != dir {
 			return nil, orVerdict(err, object.Moved)
 		}
 		if set, err := tx.hasSettings(dir, parent); err != nil || set && own && bare {
@@ -68,8 +71,8 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *row.Inode, found *occupan
 		} else if set {
 			break
 		}
-		if !r.uploads || !dir.S3.Uploads {
-			err = r.v.mayRemove(r.cred, parent, dir)
+		if !r.Uploads || !dir.S3.Uploads {
+			err = r.V.mayRemove(r.Cred, parent, dir)
 		}
 		if IsVerdict(err) && !own {
 			break

@@ -75,13 +75,14 @@ func (v View) Extents(ino dfs.Ino, off uint64, limit int) (list []dfs.Extent, mo
 	if err != nil {
 		return nil, false, err
 	}
-	return v.extents(in, off, limit)
+	return v.ExtentsOf(in, off, limit)
 }
 
 // ExtentBytesMax is the length of the longest extent.
 const ExtentBytesMax = dfs.DataMax * dfs.FragmentBytes
 
-func (v View) extents(in *row.Inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
+// ExtentsOf lists at most limit extents of a file, from an offset on.
+func (v View) ExtentsOf(in *row.Inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
 	return v.ExtentsIn(in, off, in.Size, limit)
 }
 

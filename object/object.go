@@ -32,6 +32,12 @@ const Registry dfs.Ino = 2
 // PolicySetting is the name of the setting that has the policy of a bucket.
 const PolicySetting = "policy"
 
+// OwnerSetting is the name of the setting that has the id of the key that has made a bucket.
+const OwnerSetting = "owner"
+
+// LifecycleSetting is the name of the setting that has the lifecycle rules of a bucket.
+const LifecycleSetting = "lifecycle"
+
 // SnapshotMark stands between the names of a bucket and of a snapshot.
 const SnapshotMark = "--"
 
@@ -79,6 +85,15 @@ func SizeOf(a *dfs.Attr) uint64 {
 	return a.Size
 }
 
+// Since returns the second from which the age of an object counts. Programs can set any mtime: by that alone, a file from tar
+// or a restore would expire at once. Only a digest proves that no write came later.
+func Since(a *dfs.Attr, d Digest) int64 {
+	if d.ETag == "" {
+		return max(a.Btime.Sec, a.Ctime.Sec)
+	}
+	return max(a.Btime.Sec, min(a.Mtime.Sec, a.Ctime.Sec))
+}
+
 // Xattr is an extended attribute, without XattrPrefix.
 type Xattr struct{ Name, Value string }
 
@@ -89,6 +104,10 @@ const Any = "*"
 type Condition struct {
 	Match, NoneMatch string // an ETag, or Any
 	Size, Mtime      *int64 // Mtime in seconds
+
+	// Ino and Change name one state of one inode. Even a write of the same bytes, or a new tag, ends that.
+	Ino    dfs.Ino
+	Change uint64
 }
 
 // Check fails with Unmet, or with ENOENT if the condition needs an object. a is nil if there is none.
@@ -101,7 +120,7 @@ func (c *Condition) Check(a *dfs.Attr, d Digest) error {
 	}
 	etag := ETagOf(a, d)
 	if c.Match != "" && c.Match != Any && c.Match != etag || c.NoneMatch == Any || c.NoneMatch == etag ||
-		c.Size != nil && *c.Size != int64(SizeOf(a)) || c.Mtime != nil && *c.Mtime != a.Mtime.Sec {
+		c.Size != nil && *c.Size != int64(SizeOf(a)) || c.Mtime != nil && *c.Mtime != a.Mtime.Sec || c.Ino != 0 && (c.Ino != a.Ino || c.Change != a.Change) {
 		return Unmet
 	}
 	return nil

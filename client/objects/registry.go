@@ -34,7 +34,7 @@ func (s *Store) registered(ctx context.Context, name registered) (*metapb.Regist
 	if reply != nil && valid {
 		return reply, nil
 	}
-	req := &metapb.RegisteredRequest{AccessKey: []byte(name.accessKey), Bucket: []byte(name.bucket)}
+	req := &metapb.RegisteredRequest{AccessKey: []byte(name.accessKey), Bucket: []byte(name.bucket), ObeysPolicy: true}
 	reply, lease, err := s.link.Registered(ctx, req)
 	if lease != 0 {
 		r.mu.Lock()
@@ -74,7 +74,7 @@ func (s *Store) PutBucket(ctx context.Context, req *metapb.PutBucketRequest) err
 	return cmp.Or(err, rpc.Errno(reply.GetErrno()))
 }
 
-// Buckets lists all buckets by name, with no setting but the policy.
+// Buckets lists all buckets by name, with no setting but the policy and the lifecycle rules.
 func (s *Store) Buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
 	err = s.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, _ uint64) (err error) {
 		all, err = Buckets(ctx, c)

@@ -95,7 +95,7 @@ func (s *Store) Bucket(scope *metapb.Scope) Bucket {
 
 // Uploads returns the keys in the bucket's folder of uploads.
 func (b Bucket) Uploads() Bucket {
-	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, KeyMade: b.scope.KeyMade, Guest: b.scope.Guest, ByAcl: b.scope.ByAcl, Uploads: true}
+	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Folder: b.scope.Folder, Snapshot: b.scope.Snapshot, KeyMade: b.scope.KeyMade, Guest: b.scope.Guest, ByAcl: b.scope.ByAcl, Uploads: true}
 	return b
 }
 
@@ -179,10 +179,20 @@ func (b Bucket) Reach(ctx context.Context) error {
 	return nil
 }
 
+// About describes the bucket. The result is nil if the leader is too old for that.
+func (b Bucket) About(ctx context.Context) (*metapb.AboutBucket, error) {
+	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte("\xff"), About: true})
+	if errors.Is(err, dfs.ENOENT) {
+		err = nil
+	}
+	return reply.GetAbout(), err
+}
+
 // Query asks for a page of keys.
 type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
+	Ages                     bool // with what lifecycle rules need
 }
 
 // List returns a page of keys.
@@ -190,6 +200,7 @@ func (b Bucket) List(ctx context.Context, q Query) (reply *metapb.ListKeysReply,
 	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
 		reply, err = c.ListKeys(ctx, &metapb.ListKeysRequest{
 			Session: session, Scope: b.scope, Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), After: []byte(q.After), Limit: uint32(q.Limit),
+			Ages: q.Ages,
 		})
 		return err
 	})
@@ -214,7 +225,7 @@ func conditionToProto(c object.Condition) *metapb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change}
 }
 
 // change sends changes, and again those whose folders have moved.

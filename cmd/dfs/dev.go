@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -39,6 +40,7 @@ type devOptions struct {
 	chunks    int
 	opTimeout time.Duration
 	logLevel  string
+	serve     *serveOptions // nil: this is `dfs dev`
 }
 
 func newDev(g *global) *cobra.Command {
@@ -103,6 +105,8 @@ type dev struct {
 	masters []string
 	chunks  []*chunkserver.Server // nil: taken away by SIGUSR1
 	ends    []func() error
+
+	gatewayEnded <-chan struct{}
 }
 
 func (d *dev) onEnd(fn func() error) { d.ends = append(d.ends, fn) }
@@ -127,7 +131,11 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 		return err
 	}
 	defer log.Close()
-	logger, err := cli.Logger(log, o.logLevel)
+	var out io.Writer = log
+	if o.serve != nil { // a container collects it there, and bounds it
+		out = cmd.ErrOrStderr()
+	}
+	logger, err := cli.Logger(out, o.logLevel)
 	if err != nil {
 		return err
 	}
@@ -148,7 +156,10 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	s3, s3Err := d.startGateway(ctx, log)
+	s3, s3Err := d.startGateway(ctx, out)
+	if s3Err != nil && o.serve != nil && ctx.Err() == nil {
+		return s3Err
+	}
 	if s3 = ". " + s3 + " && aws s3 ls"; s3Err != nil { // the cluster is of use without it
 		s3 = "none: " + s3Err.Error()
 	}
@@ -165,6 +176,10 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 		case <-ctx.Done():
 			fmt.Fprintln(cmd.ErrOrStderr(), "ending ...")
 			return nil
+		case <-d.gatewayEnded:
+			if d.gatewayEnded = nil; o.serve != nil && ctx.Err() == nil {
+				return errors.New("dfs-s3 has ended")
+			}
 		case <-done:
 			fmt.Fprintln(cmd.ErrOrStderr(), "unmounted, ending ...")
 			return nil
@@ -311,7 +326,7 @@ func (d *dev) healthy(r *adminpb.StatusReply) bool {
 			up++
 		}
 	}
-	return up >= d.o.chunks && voters >= len(d.masters) && (r.Health == "ok" || d.o.chunks < 3)
+	return up >= d.o.chunks && voters >= len(d.masters) && (r.Health == "ok" || d.o.serve != nil || d.o.chunks < 3)
 }
 
 // startMount mounts the file system. The channel is closed when another program unmounts it.

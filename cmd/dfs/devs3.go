@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,46 +36,92 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 		return "", err
 	}
 	g, url := &global{command.Env{Masters: strings.Join(d.masters, ","), Timeout: d.o.opTimeout}}, "http://"+addrs[0]
+	if d.o.serve != nil {
+		addrs[0], url = d.o.serve.listen, d.o.serve.url()
+	}
+	file = filepath.Join(d.o.dir, "s3.env")
+	key, err := d.prepareS3(ctx, g, file) // first, so that an open port means that all is ready
+	if err != nil {
+		return "", err
+	}
 	cmd := exec.Command(program, "--masters", g.Masters, "--listen", addrs[0], "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
-	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if d.o.serve != nil {
+		cmd.Env = append(d.o.serve.gatewayDefaults(), os.Environ()...)
+	}
+	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
 	running, ended := context.WithCancelCause(context.WithoutCancel(ctx))
+	d.gatewayEnded = running.Done()
 	go func() { ended(cmd.Wait()) }()
 	d.onEnd(func() error {
 		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
 		<-running.Done()
 		return nil
 	})
-	for g.endpoint(ctx, "") != url {
+	for !d.gatewayServes(ctx, g, url) {
 		if !wait.For(ctx, 50*time.Millisecond) || running.Err() != nil {
-			return "", fmt.Errorf("dfs-s3 has not started: see %s", filepath.Join(d.o.dir, "log"))
+			return "", fmt.Errorf("dfs-s3 has not started: see the log (%w)", cmp.Or(context.Cause(running), ctx.Err()))
 		}
 	}
-	file = filepath.Join(d.o.dir, "s3.env")
-	return file, g.writeDevKey(ctx, file, url)
+	return file, os.WriteFile(file, []byte(s3Variables(ctx, url, key)), 0o600)
 }
 
-// writeDevKey keeps the key of an earlier run, and gives it the present URL.
-func (g *global) writeDevKey(ctx context.Context, file, url string) error {
+// gatewayServes asks the leader too, because another program may have the port.
+func (d *dev) gatewayServes(ctx context.Context, g *global, url string) bool {
+	if g.endpoint(ctx, "") == "" {
+		return false
+	}
+	_, err := probeGateway(ctx, url)
+	return err == nil
+}
+
+// prepareS3 adds the key, and the buckets of `dfs serve`.
+func (d *dev) prepareS3(ctx context.Context, g *global, file string) (*metapb.AccessKey, error) {
+	key, err := d.rootKey(ctx, g, file)
+	if err == nil && d.o.serve != nil {
+		err = d.prepareBuckets(ctx, g, key)
+	}
+	return key, err
+}
+
+// rootKey keeps the key of an earlier run, unless the variables name another one.
+func (d *dev) rootKey(ctx context.Context, g *global, file string) (*metapb.AccessKey, error) {
 	keys, err := g.accessKeys(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	key := randomKey(devKey)
-	if i := slices.IndexFunc(keys, func(k *metapb.AccessKey) bool { return k.Name == devKey }); i < 0 {
-		_, err = (&keyOptions{user: "0", path: "/", umask: "022"}).add(ctx, g, key)
-	} else {
+	key, old := randomKey(devKey), &metapb.AccessKey{}
+	if i := slices.IndexFunc(keys, func(k *metapb.AccessKey) bool { return k.Name == devKey }); i >= 0 {
 		text, _ := os.ReadFile(file) // without it there is no secret
-		_, secret, found := strings.Cut(string(text), "AWS_SECRET_ACCESS_KEY=")
-		if key.Id = keys[i].Id; !found {
-			return fmt.Errorf("%s has lost its secret: run 'dfs s3 key remove %s', and start again", file, devKey)
+		old = keys[i]
+		_, line, _ := strings.Cut(string(text), "AWS_SECRET_ACCESS_KEY=")
+		if old.Secret, _, _ = strings.Cut(line, "\n"); len(old.Secret) > 1 && old.Secret[0] == '\'' { // see shellWord
+			old.Secret = strings.ReplaceAll(old.Secret[1:len(old.Secret)-1], `'\''`, "'")
 		}
-		key.Secret, _, _ = strings.Cut(secret, "\n")
+	}
+	switch s := d.o.serve; {
+	case s != nil && s.id != "":
+		if key.Id, key.Secret = s.id, s.secret; old.Id == s.id && old.Secret == s.secret {
+			return old, nil
+		}
+	case old.Secret != "":
+		return old, nil
+	case old.Id != "" && s == nil:
+		return nil, fmt.Errorf("%s has lost its secret: run 'dfs s3 key remove %s', and start again", file, devKey)
+	}
+	if old.Id != "" {
+		err = g.Objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
+			_, err := c.RemoveAccessKey(ctx, &metapb.AccessKey{Id: old.Id})
+			return err
+		})
+	}
+	if err == nil {
+		_, err = (&keyOptions{user: "0", path: "/", umask: "022"}).add(ctx, g, key)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return os.WriteFile(file, []byte(s3Variables(url, key)), 0o600)
+	return key, os.WriteFile(file, []byte(s3Variables(ctx, "", key)), 0o600)
 }

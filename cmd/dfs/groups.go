@@ -10,7 +10,7 @@ import (
 // groupByTask sorts the list in dfs --help. A command that no task names appears under "Additional Commands".
 func groupByTask(root *cobra.Command) {
 	for _, task := range []struct{ title, commands string }{
-		{"Set up a cluster", "dev setup config"},
+		{"Set up a cluster", "dev serve setup config"},
 		{"Monitor and troubleshoot", "status health page top trace doctor where clients jobs bench debug"},
 		{"Manage servers and redundancy", "servers disks master policy check drill meta"},
 		{"Get files and space back", "snapshot trash diff log purge free-space"},

@@ -62,6 +62,7 @@ func newCommand() *cobra.Command {
 	g.Register(root.PersistentFlags())
 	cli.Group(root,
 		newDev(g),
+		newServe(),
 		newSetup(g),
 		newStatus(g),
 		newHealth(g),

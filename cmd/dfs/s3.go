@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"dfs"
 	"dfs/cmd/dfs/internal/command"
@@ -29,8 +31,8 @@ func newS3(g *global) *cobra.Command {
 		Long: `An object is a file, and a bucket is a folder. A key acts as one user, within one folder.
 dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
-		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyRemove(g)),
-		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketRemove(g)),
+		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list, limit and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyPolicy(g), newKeyRemove(g)),
+		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketOmitted(), newBucketRemove(g)),
 	)
 }
 
@@ -100,6 +102,55 @@ func newBucketList(g *global) *cobra.Command {
 			return g.Emit(cmd, map[string]any{"schema": "dfs.s3.buckets/v1", "buckets": views}, t, nil)
 		},
 	}
+}
+
+func newBucketOmitted() *cobra.Command {
+	return &cobra.Command{
+		Use:   "omitted FOLDER",
+		Short: "List the files of a bucket that S3 does not show",
+		Long: `FOLDER is the folder of a bucket, on a mount. A backup by S3 lacks the listed files, and all
+below the listed folders. The command fails if there are any.`,
+		Example: "  dfs s3 bucket omitted /mnt/dfs/users/ann/photos",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			n, err := listOmitted(cmd, args[0], 0)
+			if err == nil && n > 0 {
+				err = fmt.Errorf("S3 omits %s", command.Count(n, "name"))
+			}
+			return err
+		},
+	}
+}
+
+// listOmitted walks a folder whose key has so many bytes.
+func listOmitted(cmd *cobra.Command, folder string, keyBytes int) (n int, _ error) {
+	entries, err := os.ReadDir(folder)
+	for _, e := range entries {
+		at, long, why := filepath.Join(folder, e.Name()), "", ""
+		if object.IsHashed(e.Name()) {
+			b := make([]byte, object.UploadKeyMax)
+			size, _ := unix.Lgetxattr(at, object.LongXattr, b) // without it, no key leads here
+			long = string(b[:max(size, 0)])
+		}
+		mode := map[os.FileMode]uint32{0: dfs.TypeFile, os.ModeDir: dfs.TypeDir}[e.Type()]
+		switch part, ok := object.PartOf(e.Name(), mode, long); {
+		case e.Name() == object.UploadsName:
+		case mode == 0:
+			why = "it is a symlink or a special file"
+		case !ok:
+			why = "its name is reserved, or is not UTF-8"
+		case keyBytes+len(part) > object.KeyMax:
+			why = "its key would be too long"
+		case e.IsDir() && cmd.Context().Err() == nil:
+			more, failure := listOmitted(cmd, at, keyBytes+len(part))
+			n, err = n+more, cmp.Or(err, failure)
+		}
+		if why != "" {
+			n++
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", cli.Printable(at), why)
+		}
+	}
+	return n, cmp.Or(err, cmd.Context().Err())
 }
 
 func newBucketRemove(g *global) *cobra.Command {

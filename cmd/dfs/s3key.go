@@ -5,12 +5,16 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"os"
 	"os/user"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,12 +46,15 @@ type keyView struct {
 	Made     int64    `json:"made"`
 	Ends     int64    `json:"ends"` // 0: never
 	Lost     bool     `json:"secret_lost"`
+
+	Policy json.RawMessage `json:"policy,omitempty"`
 }
 
 func viewOfKey(k *metapb.AccessKey) keyView {
 	c := rpc.CredFromProto(k.Actor.GetCred())
 	return keyView{
 		Name: k.Name, ID: k.Id, UID: c.UID, GID: c.GID, Groups: append([]uint32{}, c.Groups...), Path: string(k.Actor.GetPath()), ReadOnly: k.ReadOnly, Made: k.Made, Ends: k.Ends, Lost: k.Lost,
+		Policy: k.Policy,
 	}
 }
 
@@ -55,9 +62,9 @@ func viewOfKey(k *metapb.AccessKey) keyView {
 type keyOptions struct {
 	cmd *cobra.Command // that has the flags; nil: no admin has asked for the key
 
-	user, path, valid, umask string
-	groups                   []string
-	readOnly                 bool
+	user, path, valid, umask, policy string
+	groups                           []string
+	readOnly                         bool
 }
 
 func (o *keyOptions) register(cmd *cobra.Command) *cobra.Command {
@@ -68,6 +75,7 @@ func (o *keyOptions) register(cmd *cobra.Command) *cobra.Command {
 	f.StringVar(&o.valid, "for", "", "how long the key is valid, such as 30d (default: until it is removed)")
 	f.StringVar(&o.umask, "umask", "022", "permissions that new files and folders do not get")
 	f.BoolVar(&o.readOnly, "ro", false, "the key cannot change anything")
+	f.StringVar(&o.policy, "policy", "", "limit the key further: a file with JSON, or addonly, readonly, writeonly or readwrite; see 'dfs s3 key policy'")
 	o.cmd = cmd
 	return levelFlag(cmd)
 }
@@ -129,6 +137,12 @@ func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (a
 	if k.Folder, err = g.s3Folder(ctx, o.path); err != nil {
 		return nil, err
 	}
+	if o.cmd != nil && o.cmd.Flags().Changed("policy") {
+		// An older leader would add the key, and ignore its policy. It fails at this call.
+		if k.Policy, err = g.setKeyPolicy(o.cmd, o.path, "", o.policy); err != nil {
+			return nil, err
+		}
+	}
 	if o.cmd != nil {
 		if err := g.confirmLevel(o.cmd, o.path, meta.ObjectLevel); err != nil {
 			return nil, err
@@ -146,12 +160,41 @@ func randomKey(name string) *metapb.AccessKey {
 }
 
 // s3Variables returns the lines of a shell that give a key to S3 clients.
-func s3Variables(endpoint string, k *metapb.AccessKey) string {
-	lines := fmt.Sprintf("export AWS_REGION=%s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", object.Region, k.Id, k.Secret)
+func s3Variables(ctx context.Context, endpoint string, k *metapb.AccessKey) string {
+	region, _ := probeGateway(ctx, endpoint) // the usual one is right for most gateways
+	lines := fmt.Sprintf("export AWS_REGION=%s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", region, k.Id, shellWord(k.Secret))
 	if endpoint != "" {
 		lines = "export AWS_ENDPOINT_URL=" + endpoint + "\n" + lines
 	}
 	return lines
+}
+
+var plainWord = regexp.MustCompile(`^[\w.+/=-]+$`)
+
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// probeGateway fails unless a gateway is healthy. It returns its region, or else the usual one.
+func probeGateway(ctx context.Context, endpoint string) (region string, _ error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, endpoint+"/healthz", nil)
+	if err != nil {
+		return object.Region, err
+	}
+	// Most gateways sign their own certificates. The request has no secret, and a wrong region opens nothing.
+	c := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	c.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	reply, err := c.Do(req)
+	if err != nil {
+		return object.Region, err
+	}
+	if err = reply.Body.Close(); reply.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s answers %d", endpoint, reply.StatusCode)
+	}
+	return cmp.Or(plainWord.FindString(reply.Header.Get("X-Amz-Bucket-Region")), object.Region), err
 }
 
 // endpoint returns the URL of the gateway that was heard of last; empty if none runs.
@@ -209,7 +252,7 @@ The key sees the buckets within its folder, with the permissions of its user.`,
 			v.Schema, v.Secret = "dfs.s3.key/v1", k.Secret
 			return g.Emit(cmd, v, command.Table{}, func(out io.Writer) {
 				endpoint := g.endpoint(cmd.Context(), o.path)
-				fmt.Fprint(out, s3Variables(endpoint, k))
+				fmt.Fprint(out, s3Variables(cmd.Context(), endpoint, k))
 				fmt.Fprintf(cmd.ErrOrStderr(), "the key %s acts as %s within %s. With these variables:\n  aws s3 ls\n"+
 					"  rclone config create dfs s3 provider=Other env_auth=true endpoint=$AWS_ENDPOINT_URL\n", v.Name, command.UserText(v.UID), cli.Printable(v.Path))
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the key also reads what its user could in the folder's snapshots; to share no history, use a new folder")
@@ -299,6 +342,9 @@ func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
 		if v.ReadOnly {
 			rights = "read"
 		}
+		if len(k.Policy) > 0 {
+			rights += ", policy"
+		}
 		switch {
 		case v.Lost:
 			ends = "ended with its CA"
@@ -337,29 +383,38 @@ func newKeyRemove(g *global) *cobra.Command {
 		Example: "  dfs s3 key remove ann",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := g.accessKeys(cmd.Context())
-			i := slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Name == args[0] })
-			if i < 0 {
-				i = slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Id == args[0] })
-			}
-			if err != nil || i < 0 {
-				return cmp.Or(err, fmt.Errorf("there is no key %q: see 'dfs s3 key list'", args[0]))
+			k, err := g.findKey(cmd.Context(), args[0])
+			if err != nil {
+				return err
 			}
 			err = g.Objects(cmd.Context(), "", func(ctx context.Context, c metapb.ObjectsClient) error {
-				_, err := c.RemoveAccessKey(ctx, all[i])
+				_, err := c.RemoveAccessKey(ctx, k)
 				return err
 			})
 			if err == nil {
-				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", all[i].Name)
+				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", k.Name)
 				fmt.Fprintln(cmd.ErrOrStderr(), "policies and ACLs that it has set stay, even public ones: check them if it was stolen")
 				buckets, _ := g.Buckets(cmd.Context()) // the key is gone, so a failure here must not fail the command
 				for _, b := range buckets {
-					if strings.Contains(string(b.Settings[object.PolicySetting]), all[i].Id) {
-						fmt.Fprintf(cmd.ErrOrStderr(), "warning: the policy of s3://%s names its id %s: a new key escapes each Deny there until you change that id\n", b.Name, all[i].Id)
+					if strings.Contains(string(b.Settings[object.PolicySetting]), k.Id) {
+						fmt.Fprintf(cmd.ErrOrStderr(), "warning: the policy of s3://%s names its id %s: a new key escapes each Deny there until you change that id\n", b.Name, k.Id)
 					}
 				}
 			}
 			return err
 		},
 	}
+}
+
+// findKey finds a key by its name or id.
+func (g *global) findKey(ctx context.Context, name string) (*metapb.AccessKey, error) {
+	all, err := g.accessKeys(ctx)
+	i := slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Name == name })
+	if i < 0 {
+		i = slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Id == name })
+	}
+	if err != nil || i < 0 {
+		return nil, cmp.Or(err, fmt.Errorf("there is no key %q: see 'dfs s3 key list'", name))
+	}
+	return all[i], nil
 }

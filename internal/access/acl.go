@@ -1,13 +1,16 @@
 package access
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"dfs"
 )
 
 const (
 	aclVersion = 2
+	noID       = 1<<32 - 1
 	aclMax     = 4096 // what the kernel accepts: a page
 )
 
@@ -62,7 +65,7 @@ func (e Entry) follows(seen uint16) bool {
 	}
 	switch e.Tag {
 	case TagUser, TagGroup:
-		return seen < e.Tag<<1 && e.ID != 1<<32-1 // may repeat
+		return seen < e.Tag<<1 && e.ID != noID // may repeat
 	case TagOwner, TagOwnGroup, TagMask, TagOther:
 		return seen < e.Tag
 	}
@@ -111,4 +114,28 @@ func (a ACL) Chmod(mode uint32) {
 	a.find(TagOwner).Perm = uint16(mode >> 6 & 7)
 	a.class().Perm = uint16(mode >> 3 & 7)
 	a.find(TagOther).Perm = uint16(mode & 7)
+}
+
+// HandOver returns the list of a file for a new owner, who may read and write. All others keep their permissions, and so
+// does the former owner. The list may be nil.
+func (a ACL) HandOver(file *dfs.Attr) ACL {
+	if a == nil {
+		a = ACL{{Tag: TagOwner, ID: noID}, {Tag: TagOwnGroup, ID: noID}, {Tag: TagOther, ID: noID}}
+		a.Chmod(file.Mode)
+	}
+	had, mask := a.find(TagOwner).Perm, a.class().Perm
+	if a.find(TagOwner).Perm |= Read | Write; file.UID == 0 || HeaderBytes+EntryBytes*(len(a)+2) > aclMax {
+		return a
+	}
+	next := ACL{{TagUser, had, file.UID}, {TagMask, mask | had, noID}}
+	for _, e := range a {
+		if e.Tag != TagOwner && e.Tag != TagOther { // the wider mask must give them nothing
+			e.Perm &= mask
+		}
+		if e.Tag != TagMask && (e.Tag != TagUser || e.ID != file.UID) {
+			next = append(next, e)
+		}
+	}
+	slices.SortFunc(next, func(x, y Entry) int { return cmp.Or(cmp.Compare(x.Tag, y.Tag), cmp.Compare(x.ID, y.ID)) })
+	return next
 }

@@ -86,6 +86,7 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 		}
 		x := &mirrorpb.Settings_Bucket{Path: []byte(path.Join("/", below))}
 		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0
+		b.Folder, b.Owner.Folder = 0, 0 // the other cluster has other inodes
 		x.Bucket, err = proto.MarshalOptions{Deterministic: true}.Marshal(b)
 		out.Buckets = append(out.Buckets, x)
 		return true, err

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
 )
 
@@ -78,6 +80,12 @@ func (s *Service) AddAccessKey(ctx context.Context, k *metapb.AccessKey) (*metap
 	if err != nil {
 		return nil, err
 	}
+	if err := l.checkPolicy(ctx, k.Policy); err != nil {
+		return nil, err
+	}
+	if k.Actor.Folder = 0; l.isNewest() {
+		k.Actor.Folder = max(k.Folder, uint64(dfs.RootIno))
+	}
 	k.Actor.Path, k.Folder, k.Made = []byte(home), 0, l.group.Now().Sec
 	for isRevoked(l.group, k) { // the id was added and removed in this second
 		k.Made++
@@ -107,16 +115,59 @@ func (l *Leader) addKey(ctx context.Context, k *metapb.AccessKey, a *auth.Author
 	}
 	return l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
 		e, err := entryOf(v, meta.AccessKeyTable, k.Id, other)
+		if other.Actor != nil { // it may be from a lower level
+			other.Actor.Folder = k.Actor.Folder
+		}
 		switch {
 		case err != nil:
 			return nil, err
 		case e.Revision == 0 || isRevoked(l.group, other):
 			return revised(e, k)
-		case other.Name == k.Name && secretOf(other, a) == secret && proto.Equal(other.Actor, k.Actor) && other.ReadOnly == k.ReadOnly && other.Ends == k.Ends:
+		case other.Name == k.Name && secretOf(other, a) == secret && proto.Equal(other.Actor, k.Actor) && other.ReadOnly == k.ReadOnly && other.Ends == k.Ends && bytes.Equal(other.Policy, k.Policy):
 			return nil, nil
 		}
 		return nil, taken()
 	})
+}
+
+// keyPolicyMax leaves room for the rest of a key's entry.
+const keyPolicyMax = 10 << 10
+
+// checkPolicy refuses a bad policy for a key. It raises the level for a good one: older masters would give the key to gateways
+// that ignore it.
+func (l *Leader) checkPolicy(ctx context.Context, text []byte) error {
+	if len(text) == 0 {
+		return nil
+	}
+	if _, err := policy.ParseForKey(text); err != nil {
+		return status.Errorf(codes.InvalidArgument, "the policy: %v", err)
+	}
+	if err := group.Bound("bytes of a policy", len(text), keyPolicyMax); err != nil {
+		return err
+	}
+	return l.group.Failure(l.term.Need(ctx, meta.TrustLevel))
+}
+
+// SetKeyPolicy replaces the policy of an access key. Without an id, it only checks that a key could have it.
+func (s *Service) SetKeyPolicy(ctx context.Context, req *metapb.AccessKey) (*metapb.AccessKey, error) {
+	l, err := s.serving(ctx)
+	if err == nil {
+		err = l.checkPolicy(ctx, req.Policy)
+	}
+	if err != nil || req.Id == "" {
+		return req, err
+	}
+	k := &metapb.AccessKey{}
+	err = l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
+		e, err := entryOf(v, meta.AccessKeyTable, req.Id, k)
+		if err != nil || k.Id != req.Id {
+			return nil, cmp.Or(err, status.Error(codes.NotFound, "there is no such key: see 'dfs s3 key list'"))
+		}
+		k.Policy = req.Policy
+		return revised(e, k)
+	})
+	l.term.Audit(ctx, err, "S3 key %s (%.128q): a policy of %d bytes", k.Name, req.Id, len(req.Policy))
+	return req, duty.RefusedFor(err)
 }
 
 // RemoveAccessKey removes an access key, if it is there.
@@ -179,6 +230,7 @@ func (l *Leader) forgetRemoved(ctx context.Context) error {
 
 // AccessKeys lists access keys without their secrets.
 func (s *Service) AccessKeys(ctx context.Context, req *metapb.RegistryPage) (*metapb.AccessKeysReply, error) {
+	s.Leader().followFirst(ctx, req)
 	out, newest := &metapb.AccessKeysReply{}, s.Group.Map().Security().Newest()
 	return out, s.Group.ReadLong(ctx, func(v meta.View) (err error) {
 		out.Next, err = eachOnPage(v, meta.AccessKeyTable, req.From, func(e meta.Entry) error {

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -28,7 +29,7 @@ func seenFrom(root string, b *metapb.Bucket) bool {
 	}
 	home, inside := object.Below(root, string(b.Owner.Path))
 	if !inside {
-		home = "/"
+		home, b.Owner.Folder = "/", 0
 	}
 	b.Path, b.Owner.Path = []byte(own), []byte(home)
 	return true
@@ -72,6 +73,13 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 			return revised(e, nil)
 		case e.Revision == 0:
 			now = proto.CloneOf(b)
+			if now.Folder, now.Owner.Folder = 0, 0; l.isNewest() {
+				own, err := folderAt(v, string(b.Path))
+				home, homeErr := folderAt(v, string(b.Owner.Path))
+				if now.Folder, now.Owner.Folder = own, home; err != nil || homeErr != nil {
+					return nil, cmp.Or(err, homeErr)
+				}
+			}
 		}
 		now.Settings, now.Nonce, now.Revision = b.Settings, b.Nonce, e.Revision+1
 		return revised(e, now)
@@ -111,6 +119,7 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 	if err != nil {
 		return nil, err
 	}
+	l.followFirst(ctx, req)
 	out := &metapb.BucketsReply{IdleBefore: new(int64(math.MinInt64))}
 	if g := l.group.Guard(); g.Allows() {
 		*out.IdleBefore = g.Calendar().Before(time.Duration(req.IdleNanos)).Unix()
@@ -121,7 +130,7 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 			err := proto.Unmarshal(e.Value, b)
 			// A gateway finds the buckets that a key is invited to by their policies.
 			maps.DeleteFunc(b.Settings, func(name string, _ []byte) bool {
-				return name != object.PolicySetting || rpc.Identity(ctx).Role == auth.Viewer
+				return name != object.PolicySetting && name != object.LifecycleSetting || rpc.Identity(ctx).Role == auth.Viewer
 			})
 			if seenFrom(root, b) {
 				out.Buckets = append(out.Buckets, b)

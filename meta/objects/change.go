@@ -15,6 +15,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/keys"
 	"dfs/meta/quota"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -31,7 +32,7 @@ const (
 type batch struct {
 	*Leader
 	req      *metapb.ChangeObjectsRequest
-	scopes   []*meta.Scope
+	scopes   []*keys.Scope
 	commands []meta.Command
 	root     string          // of the caller, if it removes keys
 	staying  map[string]bool // the paths of buckets and access keys, likewise
@@ -52,7 +53,7 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 	if err := l.term.Need(ctx, meta.ObjectLevel); err != nil {
 		return nil, l.group.Failure(err)
 	}
-	b := &batch{Leader: l, req: req, scopes: make([]*meta.Scope, len(req.Changes)), commands: make([]meta.Command, len(req.Changes))}
+	b := &batch{Leader: l, req: req, scopes: make([]*keys.Scope, len(req.Changes)), commands: make([]meta.Command, len(req.Changes))}
 	for i, c := range req.Changes {
 		if b.scopes[i], err = l.scope(req.Session, c.Scope); err != nil {
 			return nil, err
@@ -147,7 +148,7 @@ func (b *batch) prepare(ctx context.Context) (ready bool, err error) {
 	err = b.group.Read(ctx, func(v meta.View) error {
 		for i := range b.commands {
 			if p, is := b.commands[i].Op.(*meta.Publish); is && p.Deep() {
-				deeper, err := v.Deepens(p.Spot)
+				deeper, err := keys.Deepens(v, p.Spot)
 				if ready = ready && !deeper; err != nil {
 					return err
 				}
@@ -184,6 +185,8 @@ func (b *batch) plan(v meta.View) (seen []dfs.Ino, err error) {
 			op, err = b.cfg.Commit(&metapb.Commit{Chunks: c.Chunks.GetChunks()})
 		case c.Kind != metapb.ObjectChange_UNPUBLISH && b.term.Full():
 			err = dfs.ENOSPC
+		case c.Condition.GetIno() != 0 && !b.isNewest():
+			err = dfs.EOPNOTSUPP
 		case scope.Snapshot != "":
 			err = dfs.EROFS
 		case b.late && c.Kind == metapb.ObjectChange_PUBLISH:
@@ -205,7 +208,7 @@ func (b *batch) plan(v meta.View) (seen []dfs.Ino, err error) {
 	return seen, nil
 }
 
-func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange) (_ meta.Op, seen []dfs.Ino, _ error) {
+func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange) (_ meta.Op, seen []dfs.Ino, _ error) {
 	ino := dfs.Ino(c.Ino)
 	if c.Drafted || c.Kind == metapb.ObjectChange_FILL || c.Kind == metapb.ObjectChange_SPLICE {
 		if _, err := v.GetAttr(ino); err != nil { // a gateway recalls no lease outside its area
@@ -221,7 +224,7 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 	case len(c.Key) == 0 || len(c.Key) > object.UploadKeyMax:
 		return nil, nil, dfs.EINVAL
 	}
-	k, err := v.Keys(scope)
+	k, err := b.open(v, scope)
 	if err != nil {
 		return nil, k.Seen, err
 	}
@@ -243,7 +246,7 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 	case w.Deep():
 		err = dfs.ENOENT
 	default:
-		stays := cmp.Or(w.Deepest(path.Join(b.root, scope.Path), b.staying), k.Bucket)
+		stays := cmp.Or(w.Deepest(path.Join(b.root, scope.Path), b.staying), k.Folder)
 		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}, k.Seen, nil
 	}
 	return nil, k.Seen, err

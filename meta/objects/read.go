@@ -9,6 +9,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/keys"
 	"dfs/meta/query"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -31,14 +32,16 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	if err = cmp.Or(err, group.Bound("bytes of a key", max(len(req.Key), len(req.CopyTo)), object.UploadKeyMax)); err != nil {
 		return nil, err
 	}
-	var o meta.Object
+	var o keys.Object
 	var old meta.OldRights
 	out, extents, condition := &metapb.FindObjectReply{}, 0, conditionOf(req.Condition)
 	if req.Extents {
 		extents = foundExtents
 	}
-	err = l.inBucket(ctx, l.group.Read, scope, func(k *meta.Keys) (err error) {
-		if out.Bucket = uint64(k.Bucket); req.Place {
+	err = l.inBucket(ctx, l.group.Read, scope, func(k *keys.Bucket) (err error) {
+		if out.Bucket = uint64(k.Folder); req.About {
+			out.About, err = l.about(k)
+		} else if req.Place {
 			o.Attr, err = k.Place(string(req.Key), &condition)
 		} else if o, err = k.Find(string(req.Key), extents); err == nil && req.CopyTo != nil {
 			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
@@ -56,6 +59,12 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed}
 	}
 	return out, nil
+}
+
+func (l *Leader) about(k *keys.Bucket) (*metapb.AboutBucket, error) {
+	names, err := k.Snapshots()
+	has, failure := k.HasSettings()
+	return &metapb.AboutBucket{Snapshots: names, HasSettings: has, Level: l.group.Node().Level()}, cmp.Or(err, failure)
 }
 
 // HoldObject registers a file as open, and lists extents of one version of it. It recalls nothing: what a mount has not sent
@@ -91,7 +100,7 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if err != nil {
 		return nil, err
 	}
-	q := meta.KeyQuery{Prefix: string(req.Prefix), Delimiter: string(req.Delimiter), After: string(req.After), Limit: int(min(req.Limit, object.PageMax))}
+	q := keys.Query{Prefix: string(req.Prefix), Delimiter: string(req.Delimiter), After: string(req.After), Limit: int(min(req.Limit, object.PageMax))}
 	if !utf8.Valid(req.Delimiter) || max(len(q.Prefix), len(q.Delimiter), len(q.After)) > dfs.PathMax {
 		return &metapb.ListKeysReply{Errno: uint32(dfs.EINVAL)}, nil
 	}
@@ -104,6 +113,9 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	for i := range page.Keys {
 		if k := &page.Keys[i]; k.Ino == 0 || k.ETag != "" { // else an admin has purged it from the snapshot
 			all[i] = metapb.ListedKey{Key: k.Key, Ino: uint64(k.Ino), Size: k.Size, Mtime: k.Mtime, Etag: k.ETag, Checksum: k.Checksum, Written: k.Written, Uid: k.UID}
+			if req.Ages {
+				all[i].Since, all[i].Change = k.Since, k.Change
+			}
 			out.Keys = append(out.Keys, &all[i])
 		}
 	}
@@ -112,12 +124,12 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 }
 
 // list reads the names of a page at one moment. If mounts have changed its files, it reads their attributes once more.
-func (l *Leader) list(ctx context.Context, scope *meta.Scope, q meta.KeyQuery) (page meta.KeyPage, bucket dfs.Ino, err error) {
+func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query) (page keys.Page, bucket dfs.Ino, err error) {
 	began := l.now()
 	for {
 		q.Sort = l.term.Full() || l.group.Node().Level() < meta.ObjectLevel
-		err = l.inBucket(ctx, l.readLong, scope, func(k *meta.Keys) (err error) {
-			bucket = k.Bucket
+		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
+			bucket = k.Folder
 			page, err = k.List(q)
 			return cmp.Or(err, k.Describe(page.Keys))
 		})
@@ -137,7 +149,7 @@ func (l *Leader) list(ctx context.Context, scope *meta.Scope, q meta.KeyQuery) (
 	}
 	quiet, err := l.flush(ctx, began, inos)
 	if err == nil && !quiet {
-		err = l.inBucket(ctx, l.readLong, scope, func(k *meta.Keys) error { return k.Describe(page.Keys) })
+		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) error { return k.Describe(page.Keys) })
 	}
 	return page, bucket, err
 }
@@ -159,5 +171,5 @@ func conditionOf(c *metapb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change}
 }

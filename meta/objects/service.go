@@ -13,6 +13,7 @@ import (
 	"dfs/meta/certs"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/keys"
 	"dfs/meta/quota"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -41,11 +42,16 @@ type Leader struct {
 	group    *group.Group
 	cfg      Config
 	roots    roots
-	ordering turn.Mutex // held over the proposal of an Order, so that several do not share a batch
+	moves    chan struct{} // a request has met a folder that has moved
+	ordering turn.Mutex    // held over the proposal of an Order, so that several do not share a batch
 }
 
 // Lead returns the Leader of a term.
-func Lead(t *duty.Term, cfg Config) *Leader { return &Leader{term: t, group: t.Group(), cfg: cfg} }
+func Lead(t *duty.Term, cfg Config) *Leader {
+	l := &Leader{term: t, group: t.Group(), cfg: cfg, moves: make(chan struct{}, 1)}
+	t.Go(l.followLoop)
+	return l
+}
 
 // Service serves metapb.ObjectsServer.
 type Service struct {
@@ -67,10 +73,10 @@ func (s *Service) serving(ctx context.Context) (*Leader, error) {
 // groupsMax bounds the groups of a user.
 const groupsMax = 1024
 
-func (l *Leader) scope(session uint64, p *metapb.Scope) (*meta.Scope, error) {
-	s := &meta.Scope{
+func (l *Leader) scope(session uint64, p *metapb.Scope) (*keys.Scope, error) {
+	s := &keys.Scope{
 		Cred: l.cfg.Cred(session, p.GetActor().GetCred()), Path: string(p.GetPath()), Home: string(p.GetActor().GetPath()), Snapshot: p.GetSnapshot(),
-		Uploads: p.GetUploads(), Guest: p.GetGuest(), ByACL: p.GetByAcl(), KeyMade: p.GetKeyMade(),
+		Uploads: p.GetUploads(), Guest: p.GetGuest(), ByACL: p.GetByAcl(), KeyMade: p.GetKeyMade(), Folder: dfs.Ino(p.GetFolder()), HomeFolder: dfs.Ino(p.GetActor().GetFolder()),
 	}
 	s.Cred.Checked = false
 	return s, cmp.Or(group.Bound("groups", len(s.Cred.Groups), groupsMax), group.Bound("bytes of a path", max(len(s.Path), len(s.Home), len(s.Snapshot)), dfs.PathMax))
@@ -123,10 +129,10 @@ func (l *Leader) readLong(ctx context.Context, fn func(meta.View) error) error {
 }
 
 // inBucket calls fn with a bucket that has all changes of mounts. It may do so several times.
-func (l *Leader) inBucket(ctx context.Context, read viewer, s *meta.Scope, fn func(*meta.Keys) error) error {
+func (l *Leader) inBucket(ctx context.Context, read viewer, s *keys.Scope, fn func(*keys.Bucket) error) error {
 	return l.flushed(ctx, func() (seen []dfs.Ino, err error) {
 		err = read(ctx, func(v meta.View) error {
-			k, err := v.Keys(s)
+			k, err := l.open(v, s)
 			if err == nil {
 				err = fn(k)
 			}

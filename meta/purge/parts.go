@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/keys"
 	"dfs/meta/row"
 	"dfs/object"
 )
@@ -18,7 +19,7 @@ type uploadSearch struct {
 }
 
 type uploadsOfUser struct {
-	keys   *meta.Keys
+	keys   *keys.Bucket
 	v      meta.View
 	prefix string
 }
@@ -45,16 +46,16 @@ func (s *uploadSearch) isEmpty() bool { return len(s.ids) == 0 }
 // noteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads. Without a path, it
 // only has parts look there.
 func (s *uploadSearch) noteBucket(then meta.View, folder dfs.Ino, path string) error {
-	k, err := then.UploadsIn(folder)
+	k, err := keys.UploadsIn(then, folder)
 	if k == nil {
 		return err
 	}
 	key, whole := object.KeyOf(path)
-	return eachKey(k, meta.KeyQuery{Delimiter: "/"}, func(user meta.ListedKey) error {
+	return eachKey(k, keys.Query{Delimiter: "/"}, func(user keys.Listed) error {
 		if s.users = append(s.users, uploadsOfUser{k, then, user.Key}); path == "" {
 			return nil
 		}
-		return eachKey(k, meta.KeyQuery{Prefix: user.Key + object.RecordPrefix + key}, func(record meta.ListedKey) error {
+		return eachKey(k, keys.Query{Prefix: user.Key + object.RecordPrefix + key}, func(record keys.Listed) error {
 			if u, ok := object.UploadOf(record.Key); ok && (whole && u.Key == key || object.Path(u.Key) == path || s.below && strings.HasPrefix(object.Path(u.Key), path+"/")) {
 				s.ids[u.ID] = true
 			}
@@ -67,11 +68,11 @@ func (s *uploadSearch) noteBucket(then meta.View, folder dfs.Ino, path string) e
 func (s *uploadSearch) parts() (parts []dfs.Ino, err error) {
 	for _, user := range s.users {
 		all := user.prefix + object.PartPrefix
-		err = cmp.Or(err, eachKey(user.keys, meta.KeyQuery{Prefix: all, Delimiter: "/"}, func(upload meta.ListedKey) error {
+		err = cmp.Or(err, eachKey(user.keys, keys.Query{Prefix: all, Delimiter: "/"}, func(upload keys.Listed) error {
 			if !s.ids[strings.TrimSuffix(upload.Key[len(all):], "/")] {
 				return nil
 			}
-			return eachKey(user.keys, meta.KeyQuery{Prefix: upload.Key}, func(part meta.ListedKey) error {
+			return eachKey(user.keys, keys.Query{Prefix: upload.Key}, func(part keys.Listed) error {
 				if !object.IsFolder(part.Key) && !user.v.Purged(part.Ino) {
 					parts = append(parts, part.Ino)
 				}
@@ -83,7 +84,7 @@ func (s *uploadSearch) parts() (parts []dfs.Ino, err error) {
 }
 
 // eachKey calls fn for the keys of all pages.
-func eachKey(k *meta.Keys, q meta.KeyQuery, fn func(meta.ListedKey) error) error {
+func eachKey(k *keys.Bucket, q keys.Query, fn func(keys.Listed) error) error {
 	for q.Limit, q.Sort = object.PageMax, true; ; {
 		page, err := k.List(q)
 		for _, key := range page.Keys {

@@ -35,8 +35,16 @@ func PlanClone(v meta.View, job meta.TreeJob, snapshot uint64, stop func() error
 		meta.SettleClone(j, dir)
 	}
 	accounts, areas, seen := map[dfs.Account]dfs.Use{}, map[dfs.Ino]bool{}, FirstNames{}
+	level, _, err := v.Level()
+	if err != nil {
+		return plan, err
+	}
 	var entries uint64 // as the folders count them
 	visit := func(dir *Walked, name string, in *row.Inode) (*Walked, error) {
+		if meta.CloneSkips(name, in, level) {
+			entries--
+			return nil, nil
+		}
 		if err := cmp.Or(old.Visible(in), old.MayCopy(in, &j.Cred)); err != nil {
 			return nil, fmt.Errorf("%.400q in the source: %w", dir.Path(name), err)
 		}

@@ -86,14 +86,14 @@ func conditionToProto(c object.Condition) *logpb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change}
 }
 
 func conditionFromProto(c *logpb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change}
 }
 
 func entranceToProto(e meta.Entrance) *logpb.Entrance {

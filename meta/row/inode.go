@@ -52,6 +52,7 @@ type objectMarks struct {
 	Long    string        // the part of a key, if that is too long for a name
 	Implied bool          // a folder that goes with its last key
 	Kept    bool          // a mount has made this folder or changed its rights, so it does not go with its last key
+	Spent   bool          // an empty folder that is no key, because S3 has removed its last one
 	Uploads bool          // the folder of a bucket's uploads, or one in it
 	Aside   bool          // a folder that has had an object under an escaped name, because a folder had the usual one
 	Outdone bool          // such an object, after a mount has put a file under the usual name
@@ -75,11 +76,15 @@ const (
 	markOutdone
 	markDigestRow
 	markHashedIn
+	markSpent
 	markEnd
 )
 
 func (m *objectMarks) encode(b []byte) []byte {
-	var bits byte
+	var bits uint64
+	if m.Spent {
+		bits |= markSpent
+	}
 	if m.Implied {
 		bits |= markImplied
 	}
@@ -101,14 +106,15 @@ func (m *objectMarks) encode(b []byte) []byte {
 	if m.HashedIn != 0 {
 		bits |= markHashedIn
 	}
-	if b = binary.AppendUvarint(append(b, bits), m.Ordered); m.HashedIn != 0 {
+	if b = binary.AppendUvarint(binary.AppendUvarint(b, bits), m.Ordered); m.HashedIn != 0 {
 		b = binary.AppendUvarint(b, uint64(m.HashedIn))
 	}
 	return AppendString(AppendString(AppendString(b, m.Digest.ETag), m.Digest.Checksum), m.Long)
 }
 
 func (m *objectMarks) read(d *decoder) {
-	bits := d.Byte()
+	bits := d.Uvarint()
+	m.Spent = bits&markSpent != 0
 	m.Implied, m.Uploads, m.Ordered = bits&markImplied != 0, bits&markUploads != 0, d.Uvarint()
 	if m.DigestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
 		m.HashedIn = dfs.Ino(d.Uvarint())

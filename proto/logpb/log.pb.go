@@ -362,6 +362,8 @@ type Command struct {
 	//	*Command_Publish
 	//	*Command_Unpublish
 	//	*Command_Order
+	//	*Command_Amend
+	//	*Command_PutVersioning
 	//	*Command_MakeVolume
 	//	*Command_RemoveVolume
 	//	*Command_ForgetVolume
@@ -1018,6 +1020,24 @@ func (x *Command) GetOrder() *Order {
 	return nil
 }
 
+func (x *Command) GetAmend() *Amend {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Amend); ok {
+			return x.Amend
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutVersioning() *PutVersioning {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutVersioning); ok {
+			return x.PutVersioning
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetMakeVolume() *MakeVolume {
 	if x != nil {
 		if x, ok := x.Op.(*Command_MakeVolume); ok {
@@ -1319,6 +1339,14 @@ type Command_Order struct {
 	Order *Order `protobuf:"bytes,105,opt,name=order,proto3,oneof"`
 }
 
+type Command_Amend struct {
+	Amend *Amend `protobuf:"bytes,106,opt,name=amend,proto3,oneof"`
+}
+
+type Command_PutVersioning struct {
+	PutVersioning *PutVersioning `protobuf:"bytes,107,opt,name=put_versioning,json=putVersioning,proto3,oneof"`
+}
+
 type Command_MakeVolume struct {
 	MakeVolume *MakeVolume `protobuf:"bytes,110,opt,name=make_volume,json=makeVolume,proto3,oneof"`
 }
@@ -1464,6 +1492,10 @@ func (*Command_Publish) isCommand_Op() {}
 func (*Command_Unpublish) isCommand_Op() {}
 
 func (*Command_Order) isCommand_Op() {}
+
+func (*Command_Amend) isCommand_Op() {}
+
+func (*Command_PutVersioning) isCommand_Op() {}
 
 func (*Command_MakeVolume) isCommand_Op() {}
 
@@ -5967,6 +5999,9 @@ type Condition struct {
 	NoneMatch     []byte                 `protobuf:"bytes,2,opt,name=none_match,json=noneMatch,proto3" json:"none_match,omitempty"`
 	Size          *int64                 `protobuf:"varint,3,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	Mtime         *int64                 `protobuf:"varint,4,opt,name=mtime,proto3,oneof" json:"mtime,omitempty"`
+	Ino           uint64                 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
+	Change        uint64                 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
+	Rank          uint32                 `protobuf:"varint,7,opt,name=rank,proto3" json:"rank,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6025,6 +6060,27 @@ func (x *Condition) GetSize() int64 {
 func (x *Condition) GetMtime() int64 {
 	if x != nil && x.Mtime != nil {
 		return *x.Mtime
+	}
+	return 0
+}
+
+func (x *Condition) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Condition) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *Condition) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
 	}
 	return 0
 }
@@ -6224,6 +6280,7 @@ type Publish struct {
 	Xattrs        []*Publish_Xattr       `protobuf:"bytes,11,rep,name=xattrs,proto3" json:"xattrs,omitempty"`
 	Keeps         uint64                 `protobuf:"varint,12,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	Rights        *Publish_OldRights     `protobuf:"bytes,13,opt,name=rights,proto3" json:"rights,omitempty"`
+	Lock          *ObjectLock            `protobuf:"bytes,14,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6349,12 +6406,22 @@ func (x *Publish) GetRights() *Publish_OldRights {
 	return nil
 }
 
+func (x *Publish) GetLock() *ObjectLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
 type Unpublish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spot          *Spot                  `protobuf:"bytes,1,opt,name=spot,proto3" json:"spot,omitempty"`
 	Condition     *Condition             `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	Bucket        uint64                 `protobuf:"varint,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Above         []*Entrance            `protobuf:"bytes,4,rep,name=above,proto3" json:"above,omitempty"`
+	Pick          *Pick                  `protobuf:"bytes,5,opt,name=pick,proto3" json:"pick,omitempty"`
+	Next          uint64                 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
+	Umask         uint32                 `protobuf:"varint,7,opt,name=umask,proto3" json:"umask,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6417,6 +6484,315 @@ func (x *Unpublish) GetAbove() []*Entrance {
 	return nil
 }
 
+func (x *Unpublish) GetPick() *Pick {
+	if x != nil {
+		return x.Pick
+	}
+	return nil
+}
+
+func (x *Unpublish) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *Unpublish) GetUmask() uint32 {
+	if x != nil {
+		return x.Umask
+	}
+	return 0
+}
+
+type ObjectLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	Hold          bool                   `protobuf:"varint,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectLock) Reset() {
+	*x = ObjectLock{}
+	mi := &file_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectLock) ProtoMessage() {}
+
+func (x *ObjectLock) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectLock.ProtoReflect.Descriptor instead.
+func (*ObjectLock) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ObjectLock) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *ObjectLock) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *ObjectLock) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+type Pick struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Lapsed        int64                  `protobuf:"varint,2,opt,name=lapsed,proto3" json:"lapsed,omitempty"`
+	Bypass        bool                   `protobuf:"varint,3,opt,name=bypass,proto3" json:"bypass,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pick) Reset() {
+	*x = Pick{}
+	mi := &file_log_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pick) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pick) ProtoMessage() {}
+
+func (x *Pick) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pick.ProtoReflect.Descriptor instead.
+func (*Pick) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *Pick) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Pick) GetLapsed() int64 {
+	if x != nil {
+		return x.Lapsed
+	}
+	return 0
+}
+
+func (x *Pick) GetBypass() bool {
+	if x != nil {
+		return x.Bypass
+	}
+	return false
+}
+
+type Amend struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spot          *Spot                  `protobuf:"bytes,1,opt,name=spot,proto3" json:"spot,omitempty"`
+	Pick          *Pick                  `protobuf:"bytes,2,opt,name=pick,proto3" json:"pick,omitempty"`
+	Lock          *ObjectLock            `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
+	SetsRetention bool                   `protobuf:"varint,4,opt,name=sets_retention,json=setsRetention,proto3" json:"sets_retention,omitempty"`
+	SetsHold      bool                   `protobuf:"varint,5,opt,name=sets_hold,json=setsHold,proto3" json:"sets_hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Amend) Reset() {
+	*x = Amend{}
+	mi := &file_log_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Amend) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Amend) ProtoMessage() {}
+
+func (x *Amend) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Amend.ProtoReflect.Descriptor instead.
+func (*Amend) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *Amend) GetSpot() *Spot {
+	if x != nil {
+		return x.Spot
+	}
+	return nil
+}
+
+func (x *Amend) GetPick() *Pick {
+	if x != nil {
+		return x.Pick
+	}
+	return nil
+}
+
+func (x *Amend) GetLock() *ObjectLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *Amend) GetSetsRetention() bool {
+	if x != nil {
+		return x.SetsRetention
+	}
+	return false
+}
+
+func (x *Amend) GetSetsHold() bool {
+	if x != nil {
+		return x.SetsHold
+	}
+	return false
+}
+
+type PutVersioning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bucket        uint64                 `protobuf:"varint,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Entries       []*Entrance            `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	Status        uint32                 `protobuf:"varint,3,opt,name=status,proto3" json:"status,omitempty"`
+	Locks         bool                   `protobuf:"varint,4,opt,name=locks,proto3" json:"locks,omitempty"`
+	Mode          uint32                 `protobuf:"varint,5,opt,name=mode,proto3" json:"mode,omitempty"`
+	Days          uint32                 `protobuf:"varint,6,opt,name=days,proto3" json:"days,omitempty"`
+	Years         uint32                 `protobuf:"varint,7,opt,name=years,proto3" json:"years,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutVersioning) Reset() {
+	*x = PutVersioning{}
+	mi := &file_log_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutVersioning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutVersioning) ProtoMessage() {}
+
+func (x *PutVersioning) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutVersioning.ProtoReflect.Descriptor instead.
+func (*PutVersioning) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *PutVersioning) GetBucket() uint64 {
+	if x != nil {
+		return x.Bucket
+	}
+	return 0
+}
+
+func (x *PutVersioning) GetEntries() []*Entrance {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *PutVersioning) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *PutVersioning) GetLocks() bool {
+	if x != nil {
+		return x.Locks
+	}
+	return false
+}
+
+func (x *PutVersioning) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *PutVersioning) GetDays() uint32 {
+	if x != nil {
+		return x.Days
+	}
+	return 0
+}
+
+func (x *PutVersioning) GetYears() uint32 {
+	if x != nil {
+		return x.Years
+	}
+	return 0
+}
+
 type Order struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
@@ -6426,7 +6802,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6438,7 +6814,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6451,7 +6827,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Order) GetFolder() uint64 {
@@ -6473,7 +6849,7 @@ type MakeVolume struct {
 
 func (x *MakeVolume) Reset() {
 	*x = MakeVolume{}
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6485,7 +6861,7 @@ func (x *MakeVolume) String() string {
 func (*MakeVolume) ProtoMessage() {}
 
 func (x *MakeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6498,7 +6874,7 @@ func (x *MakeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeVolume.ProtoReflect.Descriptor instead.
 func (*MakeVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{81}
+	return file_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *MakeVolume) GetVolume() []byte {
@@ -6535,7 +6911,7 @@ type RemoveVolume struct {
 
 func (x *RemoveVolume) Reset() {
 	*x = RemoveVolume{}
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6923,7 @@ func (x *RemoveVolume) String() string {
 func (*RemoveVolume) ProtoMessage() {}
 
 func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6936,7 @@ func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolume.ProtoReflect.Descriptor instead.
 func (*RemoveVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{82}
+	return file_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RemoveVolume) GetKey() uint64 {
@@ -6607,7 +6983,7 @@ type ForgetVolume struct {
 
 func (x *ForgetVolume) Reset() {
 	*x = ForgetVolume{}
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +6995,7 @@ func (x *ForgetVolume) String() string {
 func (*ForgetVolume) ProtoMessage() {}
 
 func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +7008,7 @@ func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetVolume.ProtoReflect.Descriptor instead.
 func (*ForgetVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{83}
+	return file_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ForgetVolume) GetTop() uint64 {
@@ -6656,7 +7032,7 @@ type Premise struct {
 
 func (x *Premise) Reset() {
 	*x = Premise{}
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +7044,7 @@ func (x *Premise) String() string {
 func (*Premise) ProtoMessage() {}
 
 func (x *Premise) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +7057,7 @@ func (x *Premise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Premise.ProtoReflect.Descriptor instead.
 func (*Premise) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{84}
+	return file_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Premise) GetIno() uint64 {
@@ -6731,7 +7107,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6743,7 +7119,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6797,7 +7173,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +7185,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +7227,7 @@ type Publish_OldRights struct {
 
 func (x *Publish_OldRights) Reset() {
 	*x = Publish_OldRights{}
-	mi := &file_log_proto_msgTypes[87]
+	mi := &file_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +7239,7 @@ func (x *Publish_OldRights) String() string {
 func (*Publish_OldRights) ProtoMessage() {}
 
 func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[87]
+	mi := &file_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6932,7 +7308,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xd5\x1e\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xc4\x1f\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -7015,7 +7391,9 @@ const file_log_proto_rawDesc = "" +
 	"\x06splice\x18f \x01(\v2\x12.dfs.log.v1.SpliceH\x00R\x06splice\x12/\n" +
 	"\apublish\x18g \x01(\v2\x13.dfs.log.v1.PublishH\x00R\apublish\x125\n" +
 	"\tunpublish\x18h \x01(\v2\x15.dfs.log.v1.UnpublishH\x00R\tunpublish\x12)\n" +
-	"\x05order\x18i \x01(\v2\x11.dfs.log.v1.OrderH\x00R\x05order\x129\n" +
+	"\x05order\x18i \x01(\v2\x11.dfs.log.v1.OrderH\x00R\x05order\x12)\n" +
+	"\x05amend\x18j \x01(\v2\x11.dfs.log.v1.AmendH\x00R\x05amend\x12B\n" +
+	"\x0eput_versioning\x18k \x01(\v2\x19.dfs.log.v1.PutVersioningH\x00R\rputVersioning\x129\n" +
 	"\vmake_volume\x18n \x01(\v2\x16.dfs.log.v1.MakeVolumeH\x00R\n" +
 	"makeVolume\x12?\n" +
 	"\rremove_volume\x18o \x01(\v2\x18.dfs.log.v1.RemoveVolumeH\x00R\fremoveVolume\x12?\n" +
@@ -7371,13 +7749,16 @@ const file_log_proto_rawDesc = "" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
 	"\auploads\x18\x03 \x01(\bR\auploads\x12\x16\n" +
-	"\x06unmade\x18\x04 \x01(\bR\x06unmade\"\x87\x01\n" +
+	"\x06unmade\x18\x04 \x01(\bR\x06unmade\"\xc5\x01\n" +
 	"\tCondition\x12\x14\n" +
 	"\x05match\x18\x01 \x01(\fR\x05match\x12\x1d\n" +
 	"\n" +
 	"none_match\x18\x02 \x01(\fR\tnoneMatch\x12\x17\n" +
 	"\x04size\x18\x03 \x01(\x03H\x00R\x04size\x88\x01\x01\x12\x19\n" +
-	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01B\a\n" +
+	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01\x12\x10\n" +
+	"\x03ino\x18\x05 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x12\n" +
+	"\x04rank\x18\a \x01(\rR\x04rankB\a\n" +
 	"\x05_sizeB\b\n" +
 	"\x06_mtime\"s\n" +
 	"\x05Draft\x12\x16\n" +
@@ -7391,7 +7772,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\xc0\x04\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\xec\x04\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -7406,7 +7787,8 @@ const file_log_proto_rawDesc = "" +
 	" \x01(\fR\bchecksum\x121\n" +
 	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x12\x14\n" +
 	"\x05keeps\x18\f \x01(\x04R\x05keeps\x125\n" +
-	"\x06rights\x18\r \x01(\v2\x1d.dfs.log.v1.Publish.OldRightsR\x06rights\x1a1\n" +
+	"\x06rights\x18\r \x01(\v2\x1d.dfs.log.v1.Publish.OldRightsR\x06rights\x12*\n" +
+	"\x04lock\x18\x0e \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x1a[\n" +
@@ -7414,12 +7796,38 @@ const file_log_proto_rawDesc = "" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
 	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
-	"\x06closed\x18\x04 \x01(\rR\x06closed\"\xaa\x01\n" +
+	"\x06closed\x18\x04 \x01(\rR\x06closed\"\xfa\x01\n" +
 	"\tUnpublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x16\n" +
 	"\x06bucket\x18\x03 \x01(\x04R\x06bucket\x12*\n" +
-	"\x05above\x18\x04 \x03(\v2\x14.dfs.log.v1.EntranceR\x05above\"\x1f\n" +
+	"\x05above\x18\x04 \x03(\v2\x14.dfs.log.v1.EntranceR\x05above\x12$\n" +
+	"\x04pick\x18\x05 \x01(\v2\x10.dfs.log.v1.PickR\x04pick\x12\x12\n" +
+	"\x04next\x18\x06 \x01(\x04R\x04next\x12\x14\n" +
+	"\x05umask\x18\a \x01(\rR\x05umask\"J\n" +
+	"\n" +
+	"ObjectLock\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x12\n" +
+	"\x04hold\x18\x03 \x01(\bR\x04hold\"P\n" +
+	"\x04Pick\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06lapsed\x18\x02 \x01(\x03R\x06lapsed\x12\x16\n" +
+	"\x06bypass\x18\x03 \x01(\bR\x06bypass\"\xc3\x01\n" +
+	"\x05Amend\x12$\n" +
+	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x12$\n" +
+	"\x04pick\x18\x02 \x01(\v2\x10.dfs.log.v1.PickR\x04pick\x12*\n" +
+	"\x04lock\x18\x03 \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x12%\n" +
+	"\x0esets_retention\x18\x04 \x01(\bR\rsetsRetention\x12\x1b\n" +
+	"\tsets_hold\x18\x05 \x01(\bR\bsetsHold\"\xc3\x01\n" +
+	"\rPutVersioning\x12\x16\n" +
+	"\x06bucket\x18\x01 \x01(\x04R\x06bucket\x12.\n" +
+	"\aentries\x18\x02 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\x12\x16\n" +
+	"\x06status\x18\x03 \x01(\rR\x06status\x12\x14\n" +
+	"\x05locks\x18\x04 \x01(\bR\x05locks\x12\x12\n" +
+	"\x04mode\x18\x05 \x01(\rR\x04mode\x12\x12\n" +
+	"\x04days\x18\x06 \x01(\rR\x04days\x12\x14\n" +
+	"\x05years\x18\a \x01(\rR\x05years\"\x1f\n" +
 	"\x05Order\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\"P\n" +
 	"\n" +
@@ -7454,7 +7862,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),             // 0: dfs.log.v1.Batch
 	(*Time)(nil),              // 1: dfs.log.v1.Time
@@ -7536,20 +7944,24 @@ var file_log_proto_goTypes = []any{
 	(*Splice)(nil),            // 77: dfs.log.v1.Splice
 	(*Publish)(nil),           // 78: dfs.log.v1.Publish
 	(*Unpublish)(nil),         // 79: dfs.log.v1.Unpublish
-	(*Order)(nil),             // 80: dfs.log.v1.Order
-	(*MakeVolume)(nil),        // 81: dfs.log.v1.MakeVolume
-	(*RemoveVolume)(nil),      // 82: dfs.log.v1.RemoveVolume
-	(*ForgetVolume)(nil),      // 83: dfs.log.v1.ForgetVolume
-	(*Premise)(nil),           // 84: dfs.log.v1.Premise
-	(*Repoint_Row)(nil),       // 85: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),     // 86: dfs.log.v1.Publish.Xattr
-	(*Publish_OldRights)(nil), // 87: dfs.log.v1.Publish.OldRights
+	(*ObjectLock)(nil),        // 80: dfs.log.v1.ObjectLock
+	(*Pick)(nil),              // 81: dfs.log.v1.Pick
+	(*Amend)(nil),             // 82: dfs.log.v1.Amend
+	(*PutVersioning)(nil),     // 83: dfs.log.v1.PutVersioning
+	(*Order)(nil),             // 84: dfs.log.v1.Order
+	(*MakeVolume)(nil),        // 85: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),      // 86: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),      // 87: dfs.log.v1.ForgetVolume
+	(*Premise)(nil),           // 88: dfs.log.v1.Premise
+	(*Repoint_Row)(nil),       // 89: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),     // 90: dfs.log.v1.Publish.Xattr
+	(*Publish_OldRights)(nil), // 91: dfs.log.v1.Publish.OldRights
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
 	1,   // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
 	2,   // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
-	84,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
+	88,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
 	5,   // 4: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
 	6,   // 5: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
 	7,   // 6: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
@@ -7612,53 +8024,61 @@ var file_log_proto_depIdxs = []int32{
 	77,  // 63: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
 	78,  // 64: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
 	79,  // 65: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
-	80,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	81,  // 67: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
-	82,  // 68: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
-	83,  // 69: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
-	43,  // 70: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
-	51,  // 71: dfs.log.v1.Command.add_backlinks:type_name -> dfs.log.v1.AddBacklinks
-	1,   // 72: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 73: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 74: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 75: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 76: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 77: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 78: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 79: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 80: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 81: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 82: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 83: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 84: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 85: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	45,  // 86: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	44,  // 87: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 88: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 89: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	47,  // 90: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	44,  // 91: dfs.log.v1.AddBacklinks.entries:type_name -> dfs.log.v1.Entrance
-	44,  // 92: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	85,  // 93: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	68,  // 94: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	68,  // 95: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 96: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 97: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 98: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	73,  // 99: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	74,  // 100: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 101: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	86,  // 102: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	87,  // 103: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
-	73,  // 104: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	74,  // 105: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 106: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 107: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	108, // [108:108] is the sub-list for method output_type
-	108, // [108:108] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	84,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	82,  // 67: dfs.log.v1.Command.amend:type_name -> dfs.log.v1.Amend
+	83,  // 68: dfs.log.v1.Command.put_versioning:type_name -> dfs.log.v1.PutVersioning
+	85,  // 69: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	86,  // 70: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	87,  // 71: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	43,  // 72: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
+	51,  // 73: dfs.log.v1.Command.add_backlinks:type_name -> dfs.log.v1.AddBacklinks
+	1,   // 74: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 75: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 76: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 77: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 78: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 79: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 80: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 81: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 82: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 83: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 84: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 85: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 86: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 87: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	45,  // 88: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	44,  // 89: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 90: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 91: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	47,  // 92: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	44,  // 93: dfs.log.v1.AddBacklinks.entries:type_name -> dfs.log.v1.Entrance
+	44,  // 94: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	89,  // 95: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	68,  // 96: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	68,  // 97: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 98: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 99: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 100: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	73,  // 101: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	74,  // 102: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 103: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	90,  // 104: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	91,  // 105: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
+	80,  // 106: dfs.log.v1.Publish.lock:type_name -> dfs.log.v1.ObjectLock
+	73,  // 107: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	74,  // 108: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 109: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	81,  // 110: dfs.log.v1.Unpublish.pick:type_name -> dfs.log.v1.Pick
+	73,  // 111: dfs.log.v1.Amend.spot:type_name -> dfs.log.v1.Spot
+	81,  // 112: dfs.log.v1.Amend.pick:type_name -> dfs.log.v1.Pick
+	80,  // 113: dfs.log.v1.Amend.lock:type_name -> dfs.log.v1.ObjectLock
+	44,  // 114: dfs.log.v1.PutVersioning.entries:type_name -> dfs.log.v1.Entrance
+	3,   // 115: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	116, // [116:116] is the sub-list for method output_type
+	116, // [116:116] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7730,6 +8150,8 @@ func file_log_proto_init() {
 		(*Command_Publish)(nil),
 		(*Command_Unpublish)(nil),
 		(*Command_Order)(nil),
+		(*Command_Amend)(nil),
+		(*Command_PutVersioning)(nil),
 		(*Command_MakeVolume)(nil),
 		(*Command_RemoveVolume)(nil),
 		(*Command_ForgetVolume)(nil),
@@ -7744,7 +8166,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   88,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,12 +24,14 @@ const (
 type ObjectChange_Kind int32
 
 const (
-	ObjectChange_CHUNKS    ObjectChange_Kind = 0 // a Commit without files
-	ObjectChange_DRAFT     ObjectChange_Kind = 1
-	ObjectChange_FILL      ObjectChange_Kind = 2
-	ObjectChange_SPLICE    ObjectChange_Kind = 3
-	ObjectChange_PUBLISH   ObjectChange_Kind = 4
-	ObjectChange_UNPUBLISH ObjectChange_Kind = 5
+	ObjectChange_CHUNKS         ObjectChange_Kind = 0 // a Commit without files
+	ObjectChange_DRAFT          ObjectChange_Kind = 1
+	ObjectChange_FILL           ObjectChange_Kind = 2
+	ObjectChange_SPLICE         ObjectChange_Kind = 3
+	ObjectChange_PUBLISH        ObjectChange_Kind = 4
+	ObjectChange_UNPUBLISH      ObjectChange_Kind = 5
+	ObjectChange_REMOVE_VERSION ObjectChange_Kind = 6 // UNPUBLISH. An older leader would overlook the version, and remove the current one
+	ObjectChange_AMEND          ObjectChange_Kind = 7
 )
 
 // Enum value maps for ObjectChange_Kind.
@@ -41,14 +43,18 @@ var (
 		3: "SPLICE",
 		4: "PUBLISH",
 		5: "UNPUBLISH",
+		6: "REMOVE_VERSION",
+		7: "AMEND",
 	}
 	ObjectChange_Kind_value = map[string]int32{
-		"CHUNKS":    0,
-		"DRAFT":     1,
-		"FILL":      2,
-		"SPLICE":    3,
-		"PUBLISH":   4,
-		"UNPUBLISH": 5,
+		"CHUNKS":         0,
+		"DRAFT":          1,
+		"FILL":           2,
+		"SPLICE":         3,
+		"PUBLISH":        4,
+		"UNPUBLISH":      5,
+		"REMOVE_VERSION": 6,
+		"AMEND":          7,
 	}
 )
 
@@ -76,7 +82,7 @@ func (x ObjectChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ObjectChange_Kind.Descriptor instead.
 func (ObjectChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12, 0}
+	return file_objects_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // Actor is a user who reaches files through a folder.
@@ -84,7 +90,8 @@ type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cred          *Cred                  `protobuf:"bytes,1,opt,name=cred,proto3" json:"cred,omitempty"`
 	Umask         uint32                 `protobuf:"varint,2,opt,name=umask,proto3" json:"umask,omitempty"`
-	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"` // the user needs no rights above this folder
+	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`      // the user needs no rights above this folder
+	Folder        uint64                 `protobuf:"varint,4,opt,name=folder,proto3" json:"folder,omitempty"` // the path follows this folder when it moves; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -140,6 +147,13 @@ func (x *Actor) GetPath() []byte {
 	return nil
 }
 
+func (x *Actor) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
 // Scope is a bucket as a user sees it. Paths begin at the root of the caller.
 type Scope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -150,6 +164,7 @@ type Scope struct {
 	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`                    // EACCES unless the actor owns the bucket's folder
 	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"`       // EACCES at a folder whose mode keeps others out
 	KeyMade       int64                  `protobuf:"varint,7,opt,name=key_made,json=keyMade,proto3" json:"key_made,omitempty"` // with snapshot: AccessKey.made of the caller
+	Folder        uint64                 `protobuf:"varint,8,opt,name=folder,proto3" json:"folder,omitempty"`                  // Bucket.folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -233,6 +248,13 @@ func (x *Scope) GetKeyMade() int64 {
 	return 0
 }
 
+func (x *Scope) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
 type ObjectXattr struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -292,6 +314,9 @@ type Condition struct {
 	NoneMatch     []byte                 `protobuf:"bytes,2,opt,name=none_match,json=noneMatch,proto3" json:"none_match,omitempty"`
 	Size          *int64                 `protobuf:"varint,3,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	Mtime         *int64                 `protobuf:"varint,4,opt,name=mtime,proto3,oneof" json:"mtime,omitempty"`
+	Ino           uint64                 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
+	Change        uint64                 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
+	Rank          uint32                 `protobuf:"varint,7,opt,name=rank,proto3" json:"rank,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -354,6 +379,27 @@ func (x *Condition) GetMtime() int64 {
 	return 0
 }
 
+func (x *Condition) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Condition) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *Condition) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
 type FindObjectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -363,6 +409,8 @@ type FindObjectRequest struct {
 	Condition     *Condition             `protobuf:"bytes,5,opt,name=condition,proto3" json:"condition,omitempty"` // with place
 	Extents       bool                   `protobuf:"varint,6,opt,name=extents,proto3" json:"extents,omitempty"`
 	CopyTo        []byte                 `protobuf:"bytes,7,opt,name=copy_to,json=copyTo,proto3,oneof" json:"copy_to,omitempty"` // the key of a copy in the same bucket; empty: it is in another one
+	Version       uint64                 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`                  // object.VersionID; 0: the current one
+	About         bool                   `protobuf:"varint,9,opt,name=about,proto3" json:"about,omitempty"`                      // the user wants no object, but AboutBucket
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -446,6 +494,20 @@ func (x *FindObjectRequest) GetCopyTo() []byte {
 	return nil
 }
 
+func (x *FindObjectRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *FindObjectRequest) GetAbout() bool {
+	if x != nil {
+		return x.About
+	}
+	return false
+}
+
 type FindObjectReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // ENXIO: the bucket has no folder
@@ -457,9 +519,14 @@ type FindObjectReply struct {
 	More          bool                   `protobuf:"varint,7,opt,name=more,proto3" json:"more,omitempty"`
 	Layout        uint32                 `protobuf:"varint,8,opt,name=layout,proto3" json:"layout,omitempty"`
 	Area          uint64                 `protobuf:"varint,9,opt,name=area,proto3" json:"area,omitempty"`
-	Bucket        uint64                 `protobuf:"varint,10,opt,name=bucket,proto3" json:"bucket,omitempty"` // its folder
-	Closed        bool                   `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"` // the mode of the object or of one of its folders keeps others out
-	Rights        *OldRights             `protobuf:"bytes,12,opt,name=rights,proto3" json:"rights,omitempty"`  // with copy_to, in a snapshot
+	Bucket        uint64                 `protobuf:"varint,10,opt,name=bucket,proto3" json:"bucket,omitempty"`   // its folder
+	Closed        bool                   `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"`   // the mode of the object or of one of its folders keeps others out
+	Rights        *OldRights             `protobuf:"bytes,12,opt,name=rights,proto3" json:"rights,omitempty"`    // with copy_to, in a snapshot
+	Version       uint64                 `protobuf:"varint,13,opt,name=version,proto3" json:"version,omitempty"` // 0: the bucket has no versions
+	Marker        bool                   `protobuf:"varint,14,opt,name=marker,proto3" json:"marker,omitempty"`   // with ENOENT: that version is a delete marker
+	Lock          *ObjectLock            `protobuf:"bytes,15,opt,name=lock,proto3" json:"lock,omitempty"`
+	About         *AboutBucket           `protobuf:"bytes,16,opt,name=about,proto3" json:"about,omitempty"`
+	Old           bool                   `protobuf:"varint,17,opt,name=old,proto3" json:"old,omitempty"` // it is not the current version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +645,307 @@ func (x *FindObjectReply) GetRights() *OldRights {
 	return nil
 }
 
+func (x *FindObjectReply) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *FindObjectReply) GetMarker() bool {
+	if x != nil {
+		return x.Marker
+	}
+	return false
+}
+
+func (x *FindObjectReply) GetLock() *ObjectLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *FindObjectReply) GetAbout() *AboutBucket {
+	if x != nil {
+		return x.About
+	}
+	return nil
+}
+
+func (x *FindObjectReply) GetOld() bool {
+	if x != nil {
+		return x.Old
+	}
+	return false
+}
+
+type AboutBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Versioning    *Versioning            `protobuf:"bytes,1,opt,name=versioning,proto3" json:"versioning,omitempty"`
+	Snapshots     []string               `protobuf:"bytes,2,rep,name=snapshots,proto3" json:"snapshots,omitempty"`                         // as the names of buckets have them
+	HasSettings   bool                   `protobuf:"varint,3,opt,name=has_settings,json=hasSettings,proto3" json:"has_settings,omitempty"` // the folder has a quota, a history, a trash or a storage policy of its own
+	Level         uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`                                // of the cluster
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AboutBucket) Reset() {
+	*x = AboutBucket{}
+	mi := &file_objects_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AboutBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AboutBucket) ProtoMessage() {}
+
+func (x *AboutBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AboutBucket.ProtoReflect.Descriptor instead.
+func (*AboutBucket) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AboutBucket) GetVersioning() *Versioning {
+	if x != nil {
+		return x.Versioning
+	}
+	return nil
+}
+
+func (x *AboutBucket) GetSnapshots() []string {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *AboutBucket) GetHasSettings() bool {
+	if x != nil {
+		return x.HasSettings
+	}
+	return false
+}
+
+func (x *AboutBucket) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+// Versioning is object.Versioning.
+type Versioning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`
+	Locks         bool                   `protobuf:"varint,2,opt,name=locks,proto3" json:"locks,omitempty"`
+	Mode          uint32                 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	Days          uint32                 `protobuf:"varint,4,opt,name=days,proto3" json:"days,omitempty"`
+	Years         uint32                 `protobuf:"varint,5,opt,name=years,proto3" json:"years,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Versioning) Reset() {
+	*x = Versioning{}
+	mi := &file_objects_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Versioning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Versioning) ProtoMessage() {}
+
+func (x *Versioning) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Versioning.ProtoReflect.Descriptor instead.
+func (*Versioning) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Versioning) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *Versioning) GetLocks() bool {
+	if x != nil {
+		return x.Locks
+	}
+	return false
+}
+
+func (x *Versioning) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Versioning) GetDays() uint32 {
+	if x != nil {
+		return x.Days
+	}
+	return 0
+}
+
+func (x *Versioning) GetYears() uint32 {
+	if x != nil {
+		return x.Years
+	}
+	return 0
+}
+
+// ObjectLock is object.Lock.
+type ObjectLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	Hold          bool                   `protobuf:"varint,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectLock) Reset() {
+	*x = ObjectLock{}
+	mi := &file_objects_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectLock) ProtoMessage() {}
+
+func (x *ObjectLock) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectLock.ProtoReflect.Descriptor instead.
+func (*ObjectLock) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ObjectLock) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *ObjectLock) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *ObjectLock) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+type SetVersioningRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Scope         *Scope                 `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
+	Versioning    *Versioning            `protobuf:"bytes,3,opt,name=versioning,proto3" json:"versioning,omitempty"` // see meta.PutVersioning
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetVersioningRequest) Reset() {
+	*x = SetVersioningRequest{}
+	mi := &file_objects_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetVersioningRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetVersioningRequest) ProtoMessage() {}
+
+func (x *SetVersioningRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetVersioningRequest.ProtoReflect.Descriptor instead.
+func (*SetVersioningRequest) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SetVersioningRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *SetVersioningRequest) GetScope() *Scope {
+	if x != nil {
+		return x.Scope
+	}
+	return nil
+}
+
+func (x *SetVersioningRequest) GetVersioning() *Versioning {
+	if x != nil {
+		return x.Versioning
+	}
+	return nil
+}
+
 // OldRights bounds the permissions of a copy from a snapshot. See meta.OldRights.
 type OldRights struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -591,7 +959,7 @@ type OldRights struct {
 
 func (x *OldRights) Reset() {
 	*x = OldRights{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -603,7 +971,7 @@ func (x *OldRights) String() string {
 func (*OldRights) ProtoMessage() {}
 
 func (x *OldRights) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -616,7 +984,7 @@ func (x *OldRights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldRights.ProtoReflect.Descriptor instead.
 func (*OldRights) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OldRights) GetMode() uint32 {
@@ -660,7 +1028,7 @@ type HoldObjectRequest struct {
 
 func (x *HoldObjectRequest) Reset() {
 	*x = HoldObjectRequest{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +1040,7 @@ func (x *HoldObjectRequest) String() string {
 func (*HoldObjectRequest) ProtoMessage() {}
 
 func (x *HoldObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +1053,7 @@ func (x *HoldObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldObjectRequest.ProtoReflect.Descriptor instead.
 func (*HoldObjectRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HoldObjectRequest) GetSession() uint64 {
@@ -731,13 +1099,16 @@ type ListKeysRequest struct {
 	Delimiter     []byte                 `protobuf:"bytes,4,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
 	After         []byte                 `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
 	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	Versions      bool                   `protobuf:"varint,7,opt,name=versions,proto3" json:"versions,omitempty"`
+	AfterVersion  uint64                 `protobuf:"varint,8,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // the page begins with the older versions of the key "after"
+	Ages          bool                   `protobuf:"varint,9,opt,name=ages,proto3" json:"ages,omitempty"`                                     // with ListedKey.since and change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +1120,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +1133,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListKeysRequest) GetSession() uint64 {
@@ -807,19 +1178,41 @@ func (x *ListKeysRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListKeysRequest) GetVersions() bool {
+	if x != nil {
+		return x.Versions
+	}
+	return false
+}
+
+func (x *ListKeysRequest) GetAfterVersion() uint64 {
+	if x != nil {
+		return x.AfterVersion
+	}
+	return 0
+}
+
+func (x *ListKeysRequest) GetAges() bool {
+	if x != nil {
+		return x.Ages
+	}
+	return false
+}
+
 type ListKeysReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
 	Keys          []*ListedKey           `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	Next          string                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"` // the next page begins after this; empty: there is none
 	Bucket        uint64                 `protobuf:"varint,4,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	NextVersion   uint64                 `protobuf:"varint,5,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListKeysReply) Reset() {
 	*x = ListKeysReply{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +1224,7 @@ func (x *ListKeysReply) String() string {
 func (*ListKeysReply) ProtoMessage() {}
 
 func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +1237,7 @@ func (x *ListKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysReply.ProtoReflect.Descriptor instead.
 func (*ListKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListKeysReply) GetErrno() uint32 {
@@ -875,6 +1268,13 @@ func (x *ListKeysReply) GetBucket() uint64 {
 	return 0
 }
 
+func (x *ListKeysReply) GetNextVersion() uint64 {
+	if x != nil {
+		return x.NextVersion
+	}
+	return 0
+}
+
 type ListedKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -885,13 +1285,17 @@ type ListedKey struct {
 	Checksum      string                 `protobuf:"bytes,6,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Written       uint64                 `protobuf:"varint,7,opt,name=written,proto3" json:"written,omitempty"`
 	Uid           uint32                 `protobuf:"varint,8,opt,name=uid,proto3" json:"uid,omitempty"`
+	Since         int64                  `protobuf:"varint,9,opt,name=since,proto3" json:"since,omitempty"` // the second from which lifecycle rules count
+	Change        uint64                 `protobuf:"varint,10,opt,name=change,proto3" json:"change,omitempty"`
+	Version       uint64                 `protobuf:"varint,11,opt,name=version,proto3" json:"version,omitempty"` // without ino: a delete marker
+	Old           bool                   `protobuf:"varint,12,opt,name=old,proto3" json:"old,omitempty"`         // the key has a newer version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListedKey) Reset() {
 	*x = ListedKey{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1307,7 @@ func (x *ListedKey) String() string {
 func (*ListedKey) ProtoMessage() {}
 
 func (x *ListedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1320,7 @@ func (x *ListedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedKey.ProtoReflect.Descriptor instead.
 func (*ListedKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListedKey) GetKey() string {
@@ -975,6 +1379,34 @@ func (x *ListedKey) GetUid() uint32 {
 	return 0
 }
 
+func (x *ListedKey) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *ListedKey) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *ListedKey) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ListedKey) GetOld() bool {
+	if x != nil {
+		return x.Old
+	}
+	return false
+}
+
 type ChangeObjectsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -987,7 +1419,7 @@ type ChangeObjectsRequest struct {
 
 func (x *ChangeObjectsRequest) Reset() {
 	*x = ChangeObjectsRequest{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1431,7 @@ func (x *ChangeObjectsRequest) String() string {
 func (*ChangeObjectsRequest) ProtoMessage() {}
 
 func (x *ChangeObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1444,7 @@ func (x *ChangeObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeObjectsRequest) GetSession() uint64 {
@@ -1066,13 +1498,18 @@ type ObjectChange struct {
 	Size          uint64                 `protobuf:"varint,18,opt,name=size,proto3" json:"size,omitempty"`
 	Part          uint64                 `protobuf:"varint,19,opt,name=part,proto3" json:"part,omitempty"` // a PUBLISH gets ESTALE if this file has no name any more; 0: none
 	Rights        *OldRights             `protobuf:"bytes,20,opt,name=rights,proto3" json:"rights,omitempty"`
+	Version       uint64                 `protobuf:"varint,21,opt,name=version,proto3" json:"version,omitempty"`
+	Lock          *ObjectLock            `protobuf:"bytes,22,opt,name=lock,proto3" json:"lock,omitempty"`
+	Bypass        bool                   `protobuf:"varint,23,opt,name=bypass,proto3" json:"bypass,omitempty"`
+	SetsRetention bool                   `protobuf:"varint,24,opt,name=sets_retention,json=setsRetention,proto3" json:"sets_retention,omitempty"`
+	SetsHold      bool                   `protobuf:"varint,25,opt,name=sets_hold,json=setsHold,proto3" json:"sets_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1521,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1534,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ObjectChange) GetSeq() uint64 {
@@ -1240,6 +1677,41 @@ func (x *ObjectChange) GetRights() *OldRights {
 	return nil
 }
 
+func (x *ObjectChange) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ObjectChange) GetLock() *ObjectLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *ObjectChange) GetBypass() bool {
+	if x != nil {
+		return x.Bypass
+	}
+	return false
+}
+
+func (x *ObjectChange) GetSetsRetention() bool {
+	if x != nil {
+		return x.SetsRetention
+	}
+	return false
+}
+
+func (x *ObjectChange) GetSetsHold() bool {
+	if x != nil {
+		return x.SetsHold
+	}
+	return false
+}
+
 // AccessKey is also the value of an entry.
 type AccessKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1253,13 +1725,14 @@ type AccessKey struct {
 	Ends          int64                  `protobuf:"varint,8,opt,name=ends,proto3" json:"ends,omitempty"`     // 0: never
 	Folder        uint64                 `protobuf:"varint,9,opt,name=folder,proto3" json:"folder,omitempty"` // in AddAccessKey, in place of the path
 	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`    // in a list: the masters do not have the authority that has sealed the secret
+	Policy        []byte                 `protobuf:"bytes,11,opt,name=policy,proto3" json:"policy,omitempty"` // JSON that limits the key; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AccessKey) Reset() {
 	*x = AccessKey{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1744,7 @@ func (x *AccessKey) String() string {
 func (*AccessKey) ProtoMessage() {}
 
 func (x *AccessKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1757,7 @@ func (x *AccessKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessKey.ProtoReflect.Descriptor instead.
 func (*AccessKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AccessKey) GetId() string {
@@ -1357,6 +1830,13 @@ func (x *AccessKey) GetLost() bool {
 	return false
 }
 
+func (x *AccessKey) GetPolicy() []byte {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 // Bucket is also the value of an entry.
 type Bucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1368,13 +1848,14 @@ type Bucket struct {
 	Settings      map[string][]byte      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // only gateways read them
 	Revision      uint64                 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`                                                                          // from 1
 	Nonce         uint64                 `protobuf:"varint,8,opt,name=nonce,proto3" json:"nonce,omitempty"`                                                                                // random, of the last change. So a repeated request finds its own result
+	Folder        uint64                 `protobuf:"varint,9,opt,name=folder,proto3" json:"folder,omitempty"`                                                                              // the path follows this folder when it moves; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1867,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1880,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Bucket) GetName() string {
@@ -1458,18 +1939,26 @@ func (x *Bucket) GetNonce() uint64 {
 	return 0
 }
 
+func (x *Bucket) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
 type RegisteredRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	AccessKey     []byte                 `protobuf:"bytes,2,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
 	Bucket        []byte                 `protobuf:"bytes,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	ObeysPolicy   bool                   `protobuf:"varint,4,opt,name=obeys_policy,json=obeysPolicy,proto3" json:"obeys_policy,omitempty"` // without it, a gateway gets no key that has a policy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegisteredRequest) Reset() {
 	*x = RegisteredRequest{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1970,7 @@ func (x *RegisteredRequest) String() string {
 func (*RegisteredRequest) ProtoMessage() {}
 
 func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1983,7 @@ func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredRequest.ProtoReflect.Descriptor instead.
 func (*RegisteredRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegisteredRequest) GetSession() uint64 {
@@ -1518,6 +2007,13 @@ func (x *RegisteredRequest) GetBucket() []byte {
 	return nil
 }
 
+func (x *RegisteredRequest) GetObeysPolicy() bool {
+	if x != nil {
+		return x.ObeysPolicy
+	}
+	return false
+}
+
 type RegisteredReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AccessKey     *AccessKey             `protobuf:"bytes,1,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"` // missing: there is none
@@ -1529,7 +2025,7 @@ type RegisteredReply struct {
 
 func (x *RegisteredReply) Reset() {
 	*x = RegisteredReply{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +2037,7 @@ func (x *RegisteredReply) String() string {
 func (*RegisteredReply) ProtoMessage() {}
 
 func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +2050,7 @@ func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredReply.ProtoReflect.Descriptor instead.
 func (*RegisteredReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegisteredReply) GetAccessKey() *AccessKey {
@@ -1589,7 +2085,7 @@ type PutBucketRequest struct {
 
 func (x *PutBucketRequest) Reset() {
 	*x = PutBucketRequest{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +2097,7 @@ func (x *PutBucketRequest) String() string {
 func (*PutBucketRequest) ProtoMessage() {}
 
 func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +2110,7 @@ func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketRequest.ProtoReflect.Descriptor instead.
 func (*PutBucketRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PutBucketRequest) GetBucket() *Bucket {
@@ -1647,7 +2143,7 @@ type PutBucketReply struct {
 
 func (x *PutBucketReply) Reset() {
 	*x = PutBucketReply{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +2155,7 @@ func (x *PutBucketReply) String() string {
 func (*PutBucketReply) ProtoMessage() {}
 
 func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +2168,7 @@ func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketReply.ProtoReflect.Descriptor instead.
 func (*PutBucketReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutBucketReply) GetErrno() uint32 {
@@ -1692,7 +2188,7 @@ type RegistryPage struct {
 
 func (x *RegistryPage) Reset() {
 	*x = RegistryPage{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +2200,7 @@ func (x *RegistryPage) String() string {
 func (*RegistryPage) ProtoMessage() {}
 
 func (x *RegistryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +2213,7 @@ func (x *RegistryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryPage.ProtoReflect.Descriptor instead.
 func (*RegistryPage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RegistryPage) GetFrom() uint64 {
@@ -1745,7 +2241,7 @@ type BucketsReply struct {
 
 func (x *BucketsReply) Reset() {
 	*x = BucketsReply{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +2253,7 @@ func (x *BucketsReply) String() string {
 func (*BucketsReply) ProtoMessage() {}
 
 func (x *BucketsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +2266,7 @@ func (x *BucketsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketsReply.ProtoReflect.Descriptor instead.
 func (*BucketsReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BucketsReply) GetBuckets() []*Bucket {
@@ -1804,7 +2300,7 @@ type AccessKeysReply struct {
 
 func (x *AccessKeysReply) Reset() {
 	*x = AccessKeysReply{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2312,7 @@ func (x *AccessKeysReply) String() string {
 func (*AccessKeysReply) ProtoMessage() {}
 
 func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2325,7 @@ func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessKeysReply.ProtoReflect.Descriptor instead.
 func (*AccessKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AccessKeysReply) GetKeys() []*AccessKey {
@@ -1851,11 +2347,12 @@ var File_objects_proto protoreflect.FileDescriptor
 const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"\robjects.proto\x12\vdfs.meta.v1\x1a\n" +
-	"meta.proto\"X\n" +
+	"meta.proto\"p\n" +
 	"\x05Actor\x12%\n" +
 	"\x04cred\x18\x01 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x14\n" +
 	"\x05umask\x18\x02 \x01(\rR\x05umask\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\fR\x04path\"\xc3\x01\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\x12\x16\n" +
+	"\x06folder\x18\x04 \x01(\x04R\x06folder\"\xdb\x01\n" +
 	"\x05Scope\x12(\n" +
 	"\x05actor\x18\x01 \x01(\v2\x12.dfs.meta.v1.ActorR\x05actor\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1a\n" +
@@ -1863,18 +2360,22 @@ const file_objects_proto_rawDesc = "" +
 	"\auploads\x18\x04 \x01(\bR\auploads\x12\x14\n" +
 	"\x05guest\x18\x05 \x01(\bR\x05guest\x12\x15\n" +
 	"\x06by_acl\x18\x06 \x01(\bR\x05byAcl\x12\x19\n" +
-	"\bkey_made\x18\a \x01(\x03R\akeyMade\"7\n" +
+	"\bkey_made\x18\a \x01(\x03R\akeyMade\x12\x16\n" +
+	"\x06folder\x18\b \x01(\x04R\x06folder\"7\n" +
 	"\vObjectXattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xc5\x01\n" +
 	"\tCondition\x12\x14\n" +
 	"\x05match\x18\x01 \x01(\fR\x05match\x12\x1d\n" +
 	"\n" +
 	"none_match\x18\x02 \x01(\fR\tnoneMatch\x12\x17\n" +
 	"\x04size\x18\x03 \x01(\x03H\x00R\x04size\x88\x01\x01\x12\x19\n" +
-	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01B\a\n" +
+	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01\x12\x10\n" +
+	"\x03ino\x18\x05 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x12\n" +
+	"\x04rank\x18\a \x01(\rR\x04rankB\a\n" +
 	"\x05_sizeB\b\n" +
-	"\x06_mtime\"\xf9\x01\n" +
+	"\x06_mtime\"\xa9\x02\n" +
 	"\x11FindObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x10\n" +
@@ -1882,9 +2383,11 @@ const file_objects_proto_rawDesc = "" +
 	"\x05place\x18\x04 \x01(\bR\x05place\x124\n" +
 	"\tcondition\x18\x05 \x01(\v2\x16.dfs.meta.v1.ConditionR\tcondition\x12\x18\n" +
 	"\aextents\x18\x06 \x01(\bR\aextents\x12\x1c\n" +
-	"\acopy_to\x18\a \x01(\fH\x00R\x06copyTo\x88\x01\x01B\n" +
+	"\acopy_to\x18\a \x01(\fH\x00R\x06copyTo\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
+	"\x05about\x18\t \x01(\bR\x05aboutB\n" +
 	"\n" +
-	"\b_copy_to\"\xff\x02\n" +
+	"\b_copy_to\"\xa0\x04\n" +
 	"\x0fFindObjectReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x12\n" +
@@ -1898,7 +2401,37 @@ const file_objects_proto_rawDesc = "" +
 	"\x06bucket\x18\n" +
 	" \x01(\x04R\x06bucket\x12\x16\n" +
 	"\x06closed\x18\v \x01(\bR\x06closed\x12.\n" +
-	"\x06rights\x18\f \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\"[\n" +
+	"\x06rights\x18\f \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\x12\x18\n" +
+	"\aversion\x18\r \x01(\x04R\aversion\x12\x16\n" +
+	"\x06marker\x18\x0e \x01(\bR\x06marker\x12+\n" +
+	"\x04lock\x18\x0f \x01(\v2\x17.dfs.meta.v1.ObjectLockR\x04lock\x12.\n" +
+	"\x05about\x18\x10 \x01(\v2\x18.dfs.meta.v1.AboutBucketR\x05about\x12\x10\n" +
+	"\x03old\x18\x11 \x01(\bR\x03old\"\x9d\x01\n" +
+	"\vAboutBucket\x127\n" +
+	"\n" +
+	"versioning\x18\x01 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
+	"versioning\x12\x1c\n" +
+	"\tsnapshots\x18\x02 \x03(\tR\tsnapshots\x12!\n" +
+	"\fhas_settings\x18\x03 \x01(\bR\vhasSettings\x12\x14\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\"x\n" +
+	"\n" +
+	"Versioning\x12\x16\n" +
+	"\x06status\x18\x01 \x01(\rR\x06status\x12\x14\n" +
+	"\x05locks\x18\x02 \x01(\bR\x05locks\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x12\n" +
+	"\x04days\x18\x04 \x01(\rR\x04days\x12\x14\n" +
+	"\x05years\x18\x05 \x01(\rR\x05years\"J\n" +
+	"\n" +
+	"ObjectLock\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x12\n" +
+	"\x04hold\x18\x03 \x01(\bR\x04hold\"\x93\x01\n" +
+	"\x14SetVersioningRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
+	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x127\n" +
+	"\n" +
+	"versioning\x18\x03 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
+	"versioning\"[\n" +
 	"\tOldRights\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
@@ -1909,19 +2442,23 @@ const file_objects_proto_rawDesc = "" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\x04R\awritten\x12\x10\n" +
 	"\x03off\x18\x04 \x01(\x04R\x03off\x12\x10\n" +
-	"\x03len\x18\x05 \x01(\x04R\x03len\"\xb7\x01\n" +
+	"\x03len\x18\x05 \x01(\x04R\x03len\"\x8c\x02\n" +
 	"\x0fListKeysRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x1c\n" +
 	"\tdelimiter\x18\x04 \x01(\fR\tdelimiter\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\fR\x05after\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\"}\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1a\n" +
+	"\bversions\x18\a \x01(\bR\bversions\x12#\n" +
+	"\rafter_version\x18\b \x01(\x04R\fafterVersion\x12\x12\n" +
+	"\x04ages\x18\t \x01(\bR\x04ages\"\xa0\x01\n" +
 	"\rListKeysReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12*\n" +
 	"\x04keys\x18\x02 \x03(\v2\x16.dfs.meta.v1.ListedKeyR\x04keys\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\tR\x04next\x12\x16\n" +
-	"\x06bucket\x18\x04 \x01(\x04R\x06bucket\"\xb5\x01\n" +
+	"\x06bucket\x18\x04 \x01(\x04R\x06bucket\x12!\n" +
+	"\fnext_version\x18\x05 \x01(\x04R\vnextVersion\"\x8f\x02\n" +
 	"\tListedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
@@ -1930,12 +2467,17 @@ const file_objects_proto_rawDesc = "" +
 	"\x04etag\x18\x05 \x01(\tR\x04etag\x12\x1a\n" +
 	"\bchecksum\x18\x06 \x01(\tR\bchecksum\x12\x18\n" +
 	"\awritten\x18\a \x01(\x04R\awritten\x12\x10\n" +
-	"\x03uid\x18\b \x01(\rR\x03uid\"\x93\x01\n" +
+	"\x03uid\x18\b \x01(\rR\x03uid\x12\x14\n" +
+	"\x05since\x18\t \x01(\x03R\x05since\x12\x16\n" +
+	"\x06change\x18\n" +
+	" \x01(\x04R\x06change\x12\x18\n" +
+	"\aversion\x18\v \x01(\x04R\aversion\x12\x10\n" +
+	"\x03old\x18\f \x01(\bR\x03old\"\x93\x01\n" +
 	"\x14ChangeObjectsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\x12\x16\n" +
-	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xe1\x05\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xa3\a\n" +
 	"\fObjectChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.dfs.meta.v1.ObjectChange.KindR\x04kind\x12(\n" +
@@ -1957,7 +2499,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x05joins\x18\x11 \x01(\bR\x05joins\x12\x12\n" +
 	"\x04size\x18\x12 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04part\x18\x13 \x01(\x04R\x04part\x12.\n" +
-	"\x06rights\x18\x14 \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\"O\n" +
+	"\x06rights\x18\x14 \x01(\v2\x16.dfs.meta.v1.OldRightsR\x06rights\x12\x18\n" +
+	"\aversion\x18\x15 \x01(\x04R\aversion\x12+\n" +
+	"\x04lock\x18\x16 \x01(\v2\x17.dfs.meta.v1.ObjectLockR\x04lock\x12\x16\n" +
+	"\x06bypass\x18\x17 \x01(\bR\x06bypass\x12%\n" +
+	"\x0esets_retention\x18\x18 \x01(\bR\rsetsRetention\x12\x1b\n" +
+	"\tsets_hold\x18\x19 \x01(\bR\bsetsHold\"n\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06CHUNKS\x10\x00\x12\t\n" +
@@ -1966,7 +2513,9 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"\x06SPLICE\x10\x03\x12\v\n" +
 	"\aPUBLISH\x10\x04\x12\r\n" +
-	"\tUNPUBLISH\x10\x05\"\xd9\x02\n" +
+	"\tUNPUBLISH\x10\x05\x12\x12\n" +
+	"\x0eREMOVE_VERSION\x10\x06\x12\t\n" +
+	"\x05AMEND\x10\a\"\xf1\x02\n" +
 	"\tAccessKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1978,10 +2527,11 @@ const file_objects_proto_rawDesc = "" +
 	"\x04ends\x18\b \x01(\x03R\x04ends\x12\x16\n" +
 	"\x06folder\x18\t \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04lost\x18\n" +
-	" \x01(\bR\x04lost\x1a9\n" +
+	" \x01(\bR\x04lost\x12\x16\n" +
+	"\x06policy\x18\v \x01(\fR\x06policy\x1a9\n" +
 	"\vSealedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xb6\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xce\x02\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12(\n" +
@@ -1990,15 +2540,17 @@ const file_objects_proto_rawDesc = "" +
 	"\aadopted\x18\x05 \x01(\bR\aadopted\x12=\n" +
 	"\bsettings\x18\x06 \x03(\v2!.dfs.meta.v1.Bucket.SettingsEntryR\bsettings\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x04R\brevision\x12\x14\n" +
-	"\x05nonce\x18\b \x01(\x04R\x05nonce\x1a;\n" +
+	"\x05nonce\x18\b \x01(\x04R\x05nonce\x12\x16\n" +
+	"\x06folder\x18\t \x01(\x04R\x06folder\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"d\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x87\x01\n" +
 	"\x11RegisteredRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1d\n" +
 	"\n" +
 	"access_key\x18\x02 \x01(\fR\taccessKey\x12\x16\n" +
-	"\x06bucket\x18\x03 \x01(\fR\x06bucket\"\xa1\x01\n" +
+	"\x06bucket\x18\x03 \x01(\fR\x06bucket\x12!\n" +
+	"\fobeys_policy\x18\x04 \x01(\bR\vobeysPolicy\"\xa1\x01\n" +
 	"\x0fRegisteredReply\x125\n" +
 	"\n" +
 	"access_key\x18\x01 \x01(\v2\x16.dfs.meta.v1.AccessKeyR\taccessKey\x12+\n" +
@@ -2022,19 +2574,21 @@ const file_objects_proto_rawDesc = "" +
 	"\f_idle_before\"Q\n" +
 	"\x0fAccessKeysReply\x12*\n" +
 	"\x04keys\x18\x01 \x03(\v2\x16.dfs.meta.v1.AccessKeyR\x04keys\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next2\xd2\x05\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next2\xe3\x06\n" +
 	"\aObjects\x12J\n" +
 	"\n" +
 	"FindObject\x12\x1e.dfs.meta.v1.FindObjectRequest\x1a\x1c.dfs.meta.v1.FindObjectReply\x12G\n" +
 	"\n" +
 	"HoldObject\x12\x1e.dfs.meta.v1.HoldObjectRequest\x1a\x19.dfs.meta.v1.ExtentsReply\x12D\n" +
 	"\bListKeys\x12\x1c.dfs.meta.v1.ListKeysRequest\x1a\x1a.dfs.meta.v1.ListKeysReply\x12L\n" +
-	"\rChangeObjects\x12!.dfs.meta.v1.ChangeObjectsRequest\x1a\x18.dfs.meta.v1.MutateReply\x12J\n" +
+	"\rChangeObjects\x12!.dfs.meta.v1.ChangeObjectsRequest\x1a\x18.dfs.meta.v1.MutateReply\x12O\n" +
+	"\rSetVersioning\x12!.dfs.meta.v1.SetVersioningRequest\x1a\x1b.dfs.meta.v1.PutBucketReply\x12J\n" +
 	"\n" +
 	"Registered\x12\x1e.dfs.meta.v1.RegisteredRequest\x1a\x1c.dfs.meta.v1.RegisteredReply\x12G\n" +
 	"\tPutBucket\x12\x1d.dfs.meta.v1.PutBucketRequest\x1a\x1b.dfs.meta.v1.PutBucketReply\x12?\n" +
 	"\aBuckets\x12\x19.dfs.meta.v1.RegistryPage\x1a\x19.dfs.meta.v1.BucketsReply\x12>\n" +
-	"\fAddAccessKey\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12A\n" +
+	"\fAddAccessKey\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12>\n" +
+	"\fSetKeyPolicy\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12A\n" +
 	"\x0fRemoveAccessKey\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12E\n" +
 	"\n" +
 	"AccessKeys\x12\x19.dfs.meta.v1.RegistryPage\x1a\x1c.dfs.meta.v1.AccessKeysReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
@@ -2052,7 +2606,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_objects_proto_goTypes = []any{
 	(ObjectChange_Kind)(0),       // 0: dfs.meta.v1.ObjectChange.Kind
 	(*Actor)(nil),                // 1: dfs.meta.v1.Actor
@@ -2061,88 +2615,102 @@ var file_objects_proto_goTypes = []any{
 	(*Condition)(nil),            // 4: dfs.meta.v1.Condition
 	(*FindObjectRequest)(nil),    // 5: dfs.meta.v1.FindObjectRequest
 	(*FindObjectReply)(nil),      // 6: dfs.meta.v1.FindObjectReply
-	(*OldRights)(nil),            // 7: dfs.meta.v1.OldRights
-	(*HoldObjectRequest)(nil),    // 8: dfs.meta.v1.HoldObjectRequest
-	(*ListKeysRequest)(nil),      // 9: dfs.meta.v1.ListKeysRequest
-	(*ListKeysReply)(nil),        // 10: dfs.meta.v1.ListKeysReply
-	(*ListedKey)(nil),            // 11: dfs.meta.v1.ListedKey
-	(*ChangeObjectsRequest)(nil), // 12: dfs.meta.v1.ChangeObjectsRequest
-	(*ObjectChange)(nil),         // 13: dfs.meta.v1.ObjectChange
-	(*AccessKey)(nil),            // 14: dfs.meta.v1.AccessKey
-	(*Bucket)(nil),               // 15: dfs.meta.v1.Bucket
-	(*RegisteredRequest)(nil),    // 16: dfs.meta.v1.RegisteredRequest
-	(*RegisteredReply)(nil),      // 17: dfs.meta.v1.RegisteredReply
-	(*PutBucketRequest)(nil),     // 18: dfs.meta.v1.PutBucketRequest
-	(*PutBucketReply)(nil),       // 19: dfs.meta.v1.PutBucketReply
-	(*RegistryPage)(nil),         // 20: dfs.meta.v1.RegistryPage
-	(*BucketsReply)(nil),         // 21: dfs.meta.v1.BucketsReply
-	(*AccessKeysReply)(nil),      // 22: dfs.meta.v1.AccessKeysReply
-	nil,                          // 23: dfs.meta.v1.AccessKey.SealedEntry
-	nil,                          // 24: dfs.meta.v1.Bucket.SettingsEntry
-	(*Cred)(nil),                 // 25: dfs.meta.v1.Cred
-	(*Attr)(nil),                 // 26: dfs.meta.v1.Attr
-	(*Extent)(nil),               // 27: dfs.meta.v1.Extent
-	(*Commit)(nil),               // 28: dfs.meta.v1.Commit
-	(*CopyRange)(nil),            // 29: dfs.meta.v1.CopyRange
-	(*Lease)(nil),                // 30: dfs.meta.v1.Lease
-	(*ExtentsReply)(nil),         // 31: dfs.meta.v1.ExtentsReply
-	(*MutateReply)(nil),          // 32: dfs.meta.v1.MutateReply
+	(*AboutBucket)(nil),          // 7: dfs.meta.v1.AboutBucket
+	(*Versioning)(nil),           // 8: dfs.meta.v1.Versioning
+	(*ObjectLock)(nil),           // 9: dfs.meta.v1.ObjectLock
+	(*SetVersioningRequest)(nil), // 10: dfs.meta.v1.SetVersioningRequest
+	(*OldRights)(nil),            // 11: dfs.meta.v1.OldRights
+	(*HoldObjectRequest)(nil),    // 12: dfs.meta.v1.HoldObjectRequest
+	(*ListKeysRequest)(nil),      // 13: dfs.meta.v1.ListKeysRequest
+	(*ListKeysReply)(nil),        // 14: dfs.meta.v1.ListKeysReply
+	(*ListedKey)(nil),            // 15: dfs.meta.v1.ListedKey
+	(*ChangeObjectsRequest)(nil), // 16: dfs.meta.v1.ChangeObjectsRequest
+	(*ObjectChange)(nil),         // 17: dfs.meta.v1.ObjectChange
+	(*AccessKey)(nil),            // 18: dfs.meta.v1.AccessKey
+	(*Bucket)(nil),               // 19: dfs.meta.v1.Bucket
+	(*RegisteredRequest)(nil),    // 20: dfs.meta.v1.RegisteredRequest
+	(*RegisteredReply)(nil),      // 21: dfs.meta.v1.RegisteredReply
+	(*PutBucketRequest)(nil),     // 22: dfs.meta.v1.PutBucketRequest
+	(*PutBucketReply)(nil),       // 23: dfs.meta.v1.PutBucketReply
+	(*RegistryPage)(nil),         // 24: dfs.meta.v1.RegistryPage
+	(*BucketsReply)(nil),         // 25: dfs.meta.v1.BucketsReply
+	(*AccessKeysReply)(nil),      // 26: dfs.meta.v1.AccessKeysReply
+	nil,                          // 27: dfs.meta.v1.AccessKey.SealedEntry
+	nil,                          // 28: dfs.meta.v1.Bucket.SettingsEntry
+	(*Cred)(nil),                 // 29: dfs.meta.v1.Cred
+	(*Attr)(nil),                 // 30: dfs.meta.v1.Attr
+	(*Extent)(nil),               // 31: dfs.meta.v1.Extent
+	(*Commit)(nil),               // 32: dfs.meta.v1.Commit
+	(*CopyRange)(nil),            // 33: dfs.meta.v1.CopyRange
+	(*Lease)(nil),                // 34: dfs.meta.v1.Lease
+	(*ExtentsReply)(nil),         // 35: dfs.meta.v1.ExtentsReply
+	(*MutateReply)(nil),          // 36: dfs.meta.v1.MutateReply
 }
 var file_objects_proto_depIdxs = []int32{
-	25, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
+	29, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
 	1,  // 1: dfs.meta.v1.Scope.actor:type_name -> dfs.meta.v1.Actor
 	2,  // 2: dfs.meta.v1.FindObjectRequest.scope:type_name -> dfs.meta.v1.Scope
 	4,  // 3: dfs.meta.v1.FindObjectRequest.condition:type_name -> dfs.meta.v1.Condition
-	26, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
+	30, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
 	3,  // 5: dfs.meta.v1.FindObjectReply.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	27, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
-	7,  // 7: dfs.meta.v1.FindObjectReply.rights:type_name -> dfs.meta.v1.OldRights
-	2,  // 8: dfs.meta.v1.ListKeysRequest.scope:type_name -> dfs.meta.v1.Scope
-	11, // 9: dfs.meta.v1.ListKeysReply.keys:type_name -> dfs.meta.v1.ListedKey
-	13, // 10: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
-	0,  // 11: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
-	2,  // 12: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
-	27, // 13: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
-	3,  // 14: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	4,  // 15: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
-	28, // 16: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
-	29, // 17: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
-	7,  // 18: dfs.meta.v1.ObjectChange.rights:type_name -> dfs.meta.v1.OldRights
-	23, // 19: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
-	1,  // 20: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
-	1,  // 21: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
-	24, // 22: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
-	14, // 23: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
-	15, // 24: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
-	30, // 25: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
-	15, // 26: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
-	15, // 27: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
-	14, // 28: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
-	5,  // 29: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
-	8,  // 30: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
-	9,  // 31: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
-	12, // 32: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
-	16, // 33: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
-	18, // 34: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
-	20, // 35: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
-	14, // 36: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
-	14, // 37: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
-	20, // 38: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
-	6,  // 39: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
-	31, // 40: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
-	10, // 41: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
-	32, // 42: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
-	17, // 43: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
-	19, // 44: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
-	21, // 45: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
-	14, // 46: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
-	14, // 47: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
-	22, // 48: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
-	39, // [39:49] is the sub-list for method output_type
-	29, // [29:39] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	31, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
+	11, // 7: dfs.meta.v1.FindObjectReply.rights:type_name -> dfs.meta.v1.OldRights
+	9,  // 8: dfs.meta.v1.FindObjectReply.lock:type_name -> dfs.meta.v1.ObjectLock
+	7,  // 9: dfs.meta.v1.FindObjectReply.about:type_name -> dfs.meta.v1.AboutBucket
+	8,  // 10: dfs.meta.v1.AboutBucket.versioning:type_name -> dfs.meta.v1.Versioning
+	2,  // 11: dfs.meta.v1.SetVersioningRequest.scope:type_name -> dfs.meta.v1.Scope
+	8,  // 12: dfs.meta.v1.SetVersioningRequest.versioning:type_name -> dfs.meta.v1.Versioning
+	2,  // 13: dfs.meta.v1.ListKeysRequest.scope:type_name -> dfs.meta.v1.Scope
+	15, // 14: dfs.meta.v1.ListKeysReply.keys:type_name -> dfs.meta.v1.ListedKey
+	17, // 15: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
+	0,  // 16: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
+	2,  // 17: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
+	31, // 18: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
+	3,  // 19: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
+	4,  // 20: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
+	32, // 21: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
+	33, // 22: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
+	11, // 23: dfs.meta.v1.ObjectChange.rights:type_name -> dfs.meta.v1.OldRights
+	9,  // 24: dfs.meta.v1.ObjectChange.lock:type_name -> dfs.meta.v1.ObjectLock
+	27, // 25: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
+	1,  // 26: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
+	1,  // 27: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
+	28, // 28: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
+	18, // 29: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
+	19, // 30: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
+	34, // 31: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
+	19, // 32: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
+	19, // 33: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
+	18, // 34: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
+	5,  // 35: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
+	12, // 36: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
+	13, // 37: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
+	16, // 38: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
+	10, // 39: dfs.meta.v1.Objects.SetVersioning:input_type -> dfs.meta.v1.SetVersioningRequest
+	20, // 40: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
+	22, // 41: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
+	24, // 42: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
+	18, // 43: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
+	18, // 44: dfs.meta.v1.Objects.SetKeyPolicy:input_type -> dfs.meta.v1.AccessKey
+	18, // 45: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
+	24, // 46: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
+	6,  // 47: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
+	35, // 48: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
+	14, // 49: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
+	36, // 50: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
+	23, // 51: dfs.meta.v1.Objects.SetVersioning:output_type -> dfs.meta.v1.PutBucketReply
+	21, // 52: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
+	23, // 53: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
+	25, // 54: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
+	18, // 55: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
+	18, // 56: dfs.meta.v1.Objects.SetKeyPolicy:output_type -> dfs.meta.v1.AccessKey
+	18, // 57: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
+	26, // 58: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
+	47, // [47:59] is the sub-list for method output_type
+	35, // [35:47] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -2153,14 +2721,14 @@ func file_objects_proto_init() {
 	file_meta_proto_init()
 	file_objects_proto_msgTypes[3].OneofWrappers = []any{}
 	file_objects_proto_msgTypes[4].OneofWrappers = []any{}
-	file_objects_proto_msgTypes[20].OneofWrappers = []any{}
+	file_objects_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,10 +23,12 @@ const (
 	Objects_HoldObject_FullMethodName      = "/dfs.meta.v1.Objects/HoldObject"
 	Objects_ListKeys_FullMethodName        = "/dfs.meta.v1.Objects/ListKeys"
 	Objects_ChangeObjects_FullMethodName   = "/dfs.meta.v1.Objects/ChangeObjects"
+	Objects_SetVersioning_FullMethodName   = "/dfs.meta.v1.Objects/SetVersioning"
 	Objects_Registered_FullMethodName      = "/dfs.meta.v1.Objects/Registered"
 	Objects_PutBucket_FullMethodName       = "/dfs.meta.v1.Objects/PutBucket"
 	Objects_Buckets_FullMethodName         = "/dfs.meta.v1.Objects/Buckets"
 	Objects_AddAccessKey_FullMethodName    = "/dfs.meta.v1.Objects/AddAccessKey"
+	Objects_SetKeyPolicy_FullMethodName    = "/dfs.meta.v1.Objects/SetKeyPolicy"
 	Objects_RemoveAccessKey_FullMethodName = "/dfs.meta.v1.Objects/RemoveAccessKey"
 	Objects_AccessKeys_FullMethodName      = "/dfs.meta.v1.Objects/AccessKeys"
 )
@@ -45,6 +47,8 @@ type ObjectsClient interface {
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysReply, error)
 	// ChangeObjects applies changes in order, as Meta.Mutate does.
 	ChangeObjects(ctx context.Context, in *ChangeObjectsRequest, opts ...grpc.CallOption) (*MutateReply, error)
+	// SetVersioning changes how a bucket keeps versions. The first call walks the folders of the bucket.
+	SetVersioning(ctx context.Context, in *SetVersioningRequest, opts ...grpc.CallOption) (*PutBucketReply, error)
 	// Registered returns an access key with its secret, or a bucket.
 	Registered(ctx context.Context, in *RegisteredRequest, opts ...grpc.CallOption) (*RegisteredReply, error)
 	// PutBucket adds, changes or removes a bucket. It leaves the folder as it is.
@@ -52,6 +56,8 @@ type ObjectsClient interface {
 	// Buckets lists buckets without their settings, in no order.
 	Buckets(ctx context.Context, in *RegistryPage, opts ...grpc.CallOption) (*BucketsReply, error)
 	AddAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
+	// SetKeyPolicy replies when all gateways obey the policy. It needs only that and the id.
+	SetKeyPolicy(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
 	// RemoveAccessKey replies when no gateway accepts the key any more. It needs only the id.
 	RemoveAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
 	// AccessKeys lists access keys without their secrets, in no order.
@@ -106,6 +112,16 @@ func (c *objectsClient) ChangeObjects(ctx context.Context, in *ChangeObjectsRequ
 	return out, nil
 }
 
+func (c *objectsClient) SetVersioning(ctx context.Context, in *SetVersioningRequest, opts ...grpc.CallOption) (*PutBucketReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PutBucketReply)
+	err := c.cc.Invoke(ctx, Objects_SetVersioning_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *objectsClient) Registered(ctx context.Context, in *RegisteredRequest, opts ...grpc.CallOption) (*RegisteredReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RegisteredReply)
@@ -146,6 +162,16 @@ func (c *objectsClient) AddAccessKey(ctx context.Context, in *AccessKey, opts ..
 	return out, nil
 }
 
+func (c *objectsClient) SetKeyPolicy(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AccessKey)
+	err := c.cc.Invoke(ctx, Objects_SetKeyPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *objectsClient) RemoveAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AccessKey)
@@ -180,6 +206,8 @@ type ObjectsServer interface {
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysReply, error)
 	// ChangeObjects applies changes in order, as Meta.Mutate does.
 	ChangeObjects(context.Context, *ChangeObjectsRequest) (*MutateReply, error)
+	// SetVersioning changes how a bucket keeps versions. The first call walks the folders of the bucket.
+	SetVersioning(context.Context, *SetVersioningRequest) (*PutBucketReply, error)
 	// Registered returns an access key with its secret, or a bucket.
 	Registered(context.Context, *RegisteredRequest) (*RegisteredReply, error)
 	// PutBucket adds, changes or removes a bucket. It leaves the folder as it is.
@@ -187,6 +215,8 @@ type ObjectsServer interface {
 	// Buckets lists buckets without their settings, in no order.
 	Buckets(context.Context, *RegistryPage) (*BucketsReply, error)
 	AddAccessKey(context.Context, *AccessKey) (*AccessKey, error)
+	// SetKeyPolicy replies when all gateways obey the policy. It needs only that and the id.
+	SetKeyPolicy(context.Context, *AccessKey) (*AccessKey, error)
 	// RemoveAccessKey replies when no gateway accepts the key any more. It needs only the id.
 	RemoveAccessKey(context.Context, *AccessKey) (*AccessKey, error)
 	// AccessKeys lists access keys without their secrets, in no order.
@@ -213,6 +243,9 @@ func (UnimplementedObjectsServer) ListKeys(context.Context, *ListKeysRequest) (*
 func (UnimplementedObjectsServer) ChangeObjects(context.Context, *ChangeObjectsRequest) (*MutateReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeObjects not implemented")
 }
+func (UnimplementedObjectsServer) SetVersioning(context.Context, *SetVersioningRequest) (*PutBucketReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetVersioning not implemented")
+}
 func (UnimplementedObjectsServer) Registered(context.Context, *RegisteredRequest) (*RegisteredReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Registered not implemented")
 }
@@ -224,6 +257,9 @@ func (UnimplementedObjectsServer) Buckets(context.Context, *RegistryPage) (*Buck
 }
 func (UnimplementedObjectsServer) AddAccessKey(context.Context, *AccessKey) (*AccessKey, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddAccessKey not implemented")
+}
+func (UnimplementedObjectsServer) SetKeyPolicy(context.Context, *AccessKey) (*AccessKey, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetKeyPolicy not implemented")
 }
 func (UnimplementedObjectsServer) RemoveAccessKey(context.Context, *AccessKey) (*AccessKey, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveAccessKey not implemented")
@@ -324,6 +360,24 @@ func _Objects_ChangeObjects_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Objects_SetVersioning_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetVersioningRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).SetVersioning(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_SetVersioning_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).SetVersioning(ctx, req.(*SetVersioningRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Objects_Registered_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RegisteredRequest)
 	if err := dec(in); err != nil {
@@ -396,6 +450,24 @@ func _Objects_AddAccessKey_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Objects_SetKeyPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AccessKey)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).SetKeyPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_SetKeyPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).SetKeyPolicy(ctx, req.(*AccessKey))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Objects_RemoveAccessKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AccessKey)
 	if err := dec(in); err != nil {
@@ -456,6 +528,10 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Objects_ChangeObjects_Handler,
 		},
 		{
+			MethodName: "SetVersioning",
+			Handler:    _Objects_SetVersioning_Handler,
+		},
+		{
 			MethodName: "Registered",
 			Handler:    _Objects_Registered_Handler,
 		},
@@ -470,6 +546,10 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AddAccessKey",
 			Handler:    _Objects_AddAccessKey_Handler,
+		},
+		{
+			MethodName: "SetKeyPolicy",
+			Handler:    _Objects_SetKeyPolicy_Handler,
 		},
 		{
 			MethodName: "RemoveAccessKey",

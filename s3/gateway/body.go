@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -45,6 +46,9 @@ func (r *request) beginBody() {
 		r.body.end = io.EOF
 	}
 	r.tell(utils.ContextKeyBodyReader, &r.body)
+	if r.body.end == nil && utils.IsUnsignedStreamingPayload(r.header("X-Amz-Content-Sha256")) && r.http.IsPut() {
+		r.tell(utils.ContextKeyBodyReader, &joinedChunks{from: bufio.NewReaderSize(&r.body, 2*chunkMin)})
+	}
 }
 
 // length returns the size of the body; -1 if it comes in chunks.

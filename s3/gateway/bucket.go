@@ -61,8 +61,11 @@ func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (
 		return out, r.failure(err)
 	}
 	out.Owner, out.Prefix = s3response.CanonicalUser{ID: r.caller.Id, DisplayName: r.caller.Id}, in.Prefix
+	if out.Buckets.Bucket, err = r.snapshotBuckets(in.Prefix); err != nil || len(out.Buckets.Bucket) > 0 {
+		return out, err
+	}
 	all = slices.DeleteFunc(all, func(b *metapb.Bucket) bool {
-		return !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken || !r.isMember(b) && !r.isInvited(b)
+		return !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken || !r.isMember(b) && !r.isInvited(b) || !r.keyLists(b)
 	})
 	for some := range slices.Chunk(all, reachedAtOnce) {
 		for i, err := range r.reachAll(some) {
@@ -81,6 +84,25 @@ func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (
 	return out, nil
 }
 
+// snapshotBuckets lists the snapshots of a bucket for the prefix "BUCKET--". Without a prefix, sync programs would copy them all.
+func (r *request) snapshotBuckets(prefix string) (list []s3response.ListAllMyBucketsEntry, _ error) {
+	name, is := strings.CutSuffix(prefix, object.SnapshotMark)
+	if !is {
+		return nil, nil
+	}
+	entry, err := r.store.Named(r.ctx, name[:min(len(name), dfs.NameMax)])
+	if entry == nil || !r.isMember(entry) || !r.keyLists(entry) {
+		return nil, err
+	}
+	about, err := r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: entry.Path, Folder: entry.Folder}).About(r.ctx)
+	for _, snapshot := range slices.Sorted(slices.Values(about.GetSnapshots())) {
+		if b, refused := r.enter(prefix+snapshot, ""); refused == nil && b.Reach(r.ctx) == nil {
+			list = append(list, s3response.ListAllMyBucketsEntry{Name: b.name, CreationDate: timeOf(entry.Made)})
+		}
+	}
+	return list, err
+}
+
 const reachedAtOnce = 32
 
 // reachAll is reach for several buckets, in the time of one trip to the leader.
@@ -96,7 +118,7 @@ func (r *request) reachAll(list []*metapb.Bucket) []error {
 
 // reach fails unless the caller can enter the folder of a bucket.
 func (r *request) reach(b *metapb.Bucket) error {
-	scope := &metapb.Scope{Actor: r.caller.Actor, Path: b.Path}
+	scope := &metapb.Scope{Actor: r.caller.Actor, Path: b.Path, Folder: b.Folder}
 	if !r.isMember(b) {
 		scope.Actor, scope.Guest = b.Owner, true
 	}
@@ -108,11 +130,35 @@ func (*calls) HeadBucket(ctx context.Context, _ *s3.HeadBucketInput) (*s3.HeadBu
 	return &s3.HeadBucketOutput{}, r.bucket.Reach(r.ctx)
 }
 
+// followHome reads the caller's key again if its folder has moved.
+func (r *request) followHome() error {
+	a := r.caller.Actor
+	home := r.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: a.Cred, Path: a.Path}, Path: a.Path})
+	if a.Folder == 0 || home.Reach(r.ctx) == nil && home.Folder() == dfs.Ino(a.Folder) {
+		return nil
+	}
+	if _, err := r.store.Buckets(r.ctx); err != nil { // the leader updates all paths first
+		return err
+	}
+	k, err := r.accessKey(r.caller.Id)
+	if k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
+		return cmp.Or(err, errDenied)
+	}
+	r.caller = k
+	return nil
+}
+
 func (r *request) createBucket() error {
+	if err := r.followHome(); err != nil {
+		return err
+	}
 	b := &bucket{entry: &metapb.Bucket{
 		Name: r.bucketName, Path: []byte(path.Join(string(r.caller.Actor.Path), r.bucketName)), Owner: r.caller.Actor,
 		Settings: map[string][]byte{ownerSetting: []byte(r.caller.Id), ownershipSetting: []byte(r.header("X-Amz-Object-Ownership"))},
 	}}
+	if !r.keyAllows(b, &wish{action: "s3:CreateBucket"}) {
+		return errKeyPolicy
+	}
 	err := r.readFirstSettings(b)
 	if err != nil {
 		return err
@@ -143,10 +189,12 @@ func (r *request) readFirstSettings(b *bucket) error {
 	switch region := aws.ToString(doc.LocationConstraint); {
 	case err != nil || tagsErr != nil:
 		return cmp.Or(err, tagsErr)
-	case region != "" && region != r.cfg.Region:
+	case region != "" && r.cfg.Region != "" && region != r.cfg.Region:
 		return s3err.GetInvalidLocationConstraintErr(region)
 	case strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"):
 		return notImplemented("object lock")
+	case a.opens(a.Owner) && !r.keyAllows(b, &wish{action: "s3:PutBucketAcl"}):
+		return errKeyPolicy
 	case b.ownership() != "" && !utils.IsValidOwnership(b.ownership()):
 		return s3err.GetInvalidArgObjectOwnership(string(b.ownership()))
 	case b.ownership() == withoutACLs && a.opens(a.Owner):
@@ -213,7 +261,7 @@ func (r *request) bucketFailure(err error) error {
 	case errors.Is(err, dfs.EMLINK):
 		return refusal(http.StatusBadRequest, "TooManyBuckets", "The cluster has as many buckets as it can.")
 	case errors.Is(err, dfs.E2BIG):
-		return refusal(http.StatusBadRequest, "EntityTooLarge", "Policy, CORS rules, ACL and tags of a bucket may have 15 KiB together.")
+		return refusal(http.StatusBadRequest, "EntityTooLarge", "Policy, CORS and lifecycle rules, ACL and tags of a bucket may have 15 KiB together.")
 	case errors.Is(err, dfs.EEXIST):
 		return refusal(http.StatusConflict, "OperationAborted", "Another request has changed the bucket meanwhile: try again.")
 	}
@@ -232,19 +280,38 @@ func (*calls) DeleteBucket(ctx context.Context, name string) error {
 	return r.bucketFailure(err)
 }
 
-// removeFolder removes the uploads of a bucket without keys, and the folder if S3 has made it.
+// removeFolder removes the uploads of a bucket without keys, and the folder if S3 has made it and nothing would go with it.
 func (r *request) removeFolder(b *bucket) error {
-	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1})
-	if err != nil || len(page.Keys) > 0 {
-		return cmp.Or(err, error(dfs.ENOTEMPTY))
+	if err := r.checkEmpty(b); err != nil {
+		return err
 	}
 	name := fromHome(b.actor, b.entry)
 	if err := removeAll(r.ctx, b.Uploads(), ""); err != nil || b.entry.Adopted || name == "." {
+		return err
+	}
+	if about, err := b.About(r.ctx); err != nil || about.GetHasSettings() {
 		return err
 	}
 	home, err := r.home(b.actor)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(home.Remove(name), home.Sync())
+	if info, err := home.Lstat(name); err != nil || info.Sys().(*dfs.Attr).Ino != b.Folder() { // it has just moved
+		return err
+	}
+	if err = cmp.Or(home.Remove(name), home.Sync()); errors.Is(err, dfs.ENOTEMPTY) {
+		left, _ := home.ReadDir(name)
+		if len(left) > 0 && !slices.ContainsFunc(left, func(e fs.DirEntry) bool { return !e.IsDir() }) { // mounts may work in these
+			return r.checkEmpty(b)
+		}
+	}
+	return err
+}
+
+func (r *request) checkEmpty(b *bucket) error {
+	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1})
+	if len(page.GetKeys()) > 0 {
+		return dfs.ENOTEMPTY
+	}
+	return err
 }

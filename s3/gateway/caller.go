@@ -158,7 +158,15 @@ var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tag
 func (r *request) checkVersion4() error {
 	c := &claim{r: r}
 	anyRegion := r.bucketName == "" || r.asks("location") // by these a client learns the region
-	check := middlewares.VerifyV4Signature(r.unused, c, r.cfg.Region, r.streams(), true, anyRegion)
+	_, credential, _ := strings.Cut(r.header("Authorization"), "Credential=")
+	region := r.cfg.Region
+	if scope := strings.SplitN(credential, "/", 4); region == "" && len(scope) == 4 {
+		region = scope[2]
+	}
+	if r.header("Expect") == "" && (strings.Contains(credential, ";expect;") || strings.Contains(credential, "=expect;")) {
+		r.http.Request.Header.Set("Expect", "100-continue") // nginx answers this header itself, and drops it
+	}
+	check := middlewares.VerifyV4Signature(r.unused, c, region, r.streams(), true, anyRegion)
 	if utils.IsPresignedURLAuth(&r.routed) {
 		check = middlewares.VerifyPresignedV4Signature(r.unused, c, r.cfg.Region, r.streams())
 	}
@@ -253,7 +261,7 @@ func (r *request) checkSignature(id, version, given, text string, sign func(secr
 func (r *request) decodeBody() error {
 	sum := r.header("X-Amz-Content-Sha256")
 	err := utils.IsAnonymousPayloadHashSupported(sum)
-	var decoded io.Reader = &r.body
+	decoded := utils.ContextKeyBodyReader.Get(&r.routed).(io.Reader)
 	switch {
 	case err != nil || !r.streams():
 	case utils.IsUnsignedStreamingPayload(sum):

@@ -31,7 +31,7 @@ func (r *request) original(header, owner string) (o original, err error) {
 	if o.bucket, err = r.enter(name, owner); err != nil {
 		return o, err
 	}
-	target := ""
+	target, key := "", r.trimmed(key)
 	if o.bucket.entry.Name == r.bucket.entry.Name {
 		target = r.key
 	}

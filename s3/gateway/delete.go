@@ -71,6 +71,7 @@ func (r *request) deleteObjects() error {
 			return apiError(s3err.ErrMalformedXML)
 		}
 		x, err := removalOf(id)
+		x.Key = r.trimmed(x.Key)
 		w.key, w.version = x.Key, aws.ToString(id.VersionId)
 		if err = cmp.Or(err, r.may(r.bucket, w)); err != nil {
 			out.Error = append(out.Error, s3err.ObjectDeleteError(id.Key, id.VersionId, err))

@@ -22,8 +22,7 @@ func (g *Gateway) expireLoop() {
 	for g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, min(expireEvery, g.cfg.UploadsIdle/2)) {
 		all, err := g.store.Buckets(g.ctx)
 		for _, b := range all {
-			root := &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path} // the folder may have another owner by now
-			uploads := g.store.Bucket(&metapb.Scope{Actor: root, Path: b.Path, Uploads: true})
+			uploads := g.allUploads(b)
 			since, failed := g.store.IdleBefore(g.ctx, g.cfg.UploadsIdle)
 			if failed != nil {
 				err = failed
@@ -35,6 +34,11 @@ func (g *Gateway) expireLoop() {
 			g.cfg.Logger.Warn("cannot remove old uploads", "err", err)
 		}
 	}
+}
+
+// allUploads returns the uploads of a bucket for root. The folder may have another owner by now.
+func (g *Gateway) allUploads(b *metapb.Bucket) objects.Bucket {
+	return g.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path}, Path: b.Path, Uploads: true})
 }
 
 // each calls fn for the keys of a listing. It passes over verdicts, so that one odd folder keeps no other uploads.

@@ -76,6 +76,7 @@ func (r *request) readForm() error {
 	if errors.As(file.check(max(r.length()-2*framingBytes, 0)), &early) && early.BaseError().Code != "EntityTooSmall" {
 		return early
 	}
+	r.key = r.trimmed(r.key)
 	r.form["key"], r.form["x-amz-acl"], r.form["x-amz-tagging"] = r.key, cmp.Or(r.form["acl"], r.form["x-amz-acl"]), ""
 	if tags, has := r.form["tagging"]; has {
 		r.form["x-amz-tagging"], err = utils.ConvertTaggingXMLToQueryString([]byte(tags))
@@ -137,7 +138,7 @@ func (r *request) checkFormSignature() error {
 	scope, err := utils.ParseCredentials(f["x-amz-credential"], s3err.PostAuth)
 	if err != nil {
 		return err
-	} else if scope.Region != r.cfg.Region {
+	} else if r.cfg.Region != "" && scope.Region != r.cfg.Region {
 		return s3err.PostAuth.IncorrectRegion(f["x-amz-credential"], r.cfg.Region, scope.Region)
 	}
 	return r.checkSignature(scope.Access, version4, f["x-amz-signature"], f["policy"], func(secret, text string) string {

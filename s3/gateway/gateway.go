@@ -26,8 +26,9 @@ import (
 	"dfs/client"
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
-	"dfs/s3/policy"
+	"dfs/s3/lifecycle"
 )
 
 // Bounds of a gateway.
@@ -45,14 +46,20 @@ type Config struct {
 	Client   *client.FS // right after its Dial, with Config.Gateway
 	Listener net.Listener
 	TLS      *tls.Config // nil: plain HTTP
-	Region   string      // empty: object.Region
+	Region   string      // that clients must name; empty: any
 	Domain   string      // BUCKET.Domain names a bucket; empty: only paths do
 	// TrustedProxies may say which client a request comes from.
 	TrustedProxies Proxies
 	// UploadsIdle is after how long without a new part the gateway removes an upload. 0: never.
 	UploadsIdle time.Duration
-	Logger      *slog.Logger
-	Registry    prometheus.Registerer
+	// Origins may use the buckets without CORS rules from a browser.
+	Origins []string
+	// TrimSlashes drops the slashes at the beginning of keys, as MinIO does.
+	TrimSlashes bool
+	// Day is the length of a day in lifecycle rules, for tests. 0: 24 hours.
+	Day      time.Duration
+	Logger   *slog.Logger
+	Registry prometheus.Registerer
 }
 
 // Gateway is a running gateway.
@@ -70,6 +77,8 @@ type Gateway struct {
 	untrusted sync.Once // warns of a proxy that is not trusted
 
 	policies    memo[*metapb.Bucket, policy.Policy] // a changed bucket is another message
+	keyPolicies memo[*metapb.AccessKey, policy.Policy]
+	lifecycles  memo[*metapb.Bucket, *lifecycle.Config]
 	signingKeys memo[string, []byte]
 
 	ctx    context.Context
@@ -79,7 +88,7 @@ type Gateway struct {
 
 // Start begins to serve.
 func Start(ctx context.Context, cfg Config) *Gateway {
-	cfg.Region = cmp.Or(cfg.Region, object.Region)
+	cfg.Day = cmp.Or(cfg.Day, 24*time.Hour)
 	g := &Gateway{
 		cfg: cfg, documents: semaphore.NewWeighted(documentsBytes), id: rand.Text(), app: fiber.New(),
 		library: controllers.New(&calls{}, nil, nil, nil, nil, false, false, cfg.Domain, partsMax), unused: middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()},
@@ -102,11 +111,15 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 			g.cancel()
 		}
 	})
+	g.wg.Go(g.lifecycleLoop)
 	if cfg.UploadsIdle > 0 {
 		g.wg.Go(g.expireLoop)
 	}
 	return g
 }
+
+// region returns the region that answers name.
+func (g *Gateway) region() string { return cmp.Or(g.cfg.Region, object.Region) }
 
 // Done is closed when the gateway has stopped serving.
 func (g *Gateway) Done() <-chan struct{} { return g.ctx.Done() }

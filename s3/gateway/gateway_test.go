@@ -361,7 +361,8 @@ func TestFoldersWithSettingsStay(t *testing.T) {
 	})
 	for _, folder := range []string{"box/quota", "box/home", "box/mode", "box/closed"} {
 		must(t, remove(s.root, folder+"/k"))
-		refused(t, remove(s.root, folder+"/"), "remove it on a mount")
+		must(t, remove(s.root, folder+"/"), errOf(s.tree.Stat(folder)))
+		refused(t, errOf(s.root.Get(folder+"/")), "NoSuchKey")
 		must(t, s.root.Put(folder+"/", []byte("x")), remove(s.root, folder+"/"), errOf(s.tree.Stat(folder)))
 	}
 	refused(t, errOf(s.root.Get("box/plain/")), "NoSuchKey")
@@ -397,7 +398,7 @@ func TestBadRequestsChangeNothing(t *testing.T) {
 	}
 	for target, want := range map[string]string{
 		"box/a%00b": "InvalidArgument", "box/%FF": "InvalidArgument", "box/../k": "InvalidArgument", "box//": "InvalidArgument", "box/" + strings.Repeat("k", 1025): "KeyTooLong",
-		"B": "InvalidBucketName", "none/k": "NoSuchBucket", "box?lifecycle": "NotImplemented", "box?object-lock": "NotImplemented", "box/k?partNumber=1&uploadId=..": "NoSuchUpload",
+		"B": "InvalidBucketName", "none/k": "NoSuchBucket", "box?encryption": "NotImplemented", "box?object-lock": "NotImplemented", "box/k?partNumber=1&uploadId=..": "NoSuchUpload",
 	} {
 		refused(t, s.root.Put(target, nil), want)
 	}

@@ -8,7 +8,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/versity/versitygw/backend"
@@ -51,9 +53,13 @@ func (r *request) meets(o *objects.Object, prefix string) error {
 	unchangedSince, changedSince := utils.ParsePreconditionDateHeader(r.header(prefix+"If-Unmodified-Since")), utils.ParsePreconditionDateHeader(r.header(prefix+"If-Modified-Since"))
 	switch {
 	case match != "" && !matches(match), match == "" && unchangedSince != nil && changed.After(*unchangedSince):
-	case noneMatch != "" && matches(noneMatch), noneMatch == "" && changedSince != nil && !changed.After(*changedSince):
+	case noneMatch != "" && matches(noneMatch), noneMatch == "" && changedSince != nil && !changed.After(*changedSince) && (prefix != "" || !mayBeRestored(o, *changedSince)):
 		if prefix == "" {
 			r.http.Response.Header.Set("ETag", *quoted(o.ETag()))
+			r.http.Response.Header.Set("Last-Modified", changed.Format(http.TimeFormat))
+			h, _ := headersOf(o, r.key)
+			r.setHeader("Cache-Control", cmp.Or(r.parameter("response-cache-control"), aws.ToString(h[4])))
+			r.setHeader("Expires", aws.ToString(h[5]))
 			return apiError(s3err.ErrNotModified)
 		}
 	default:
@@ -62,12 +68,25 @@ func (r *request) meets(o *objects.Object, prefix string) error {
 	return apiError(s3err.ErrPreconditionFailed)
 }
 
+// mayBeRestored reports whether a cache may have other bytes, although its date is not before the mtime: a restore puts that back.
+func mayBeRestored(o *objects.Object, cached time.Time) bool {
+	return !timeOf(o.Attr.Mtime.Sec).Equal(cached) && o.Attr.Ctime.Sec >= cached.Unix()
+}
+
+// setHeader adds a header to the answer, unless it is empty.
+func (r *request) setHeader(name, value string) {
+	if value != "" {
+		r.http.Response.Header.Set(name, value)
+	}
+}
+
 // describe answers a GET without its body, and returns where that begins.
 func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetObjectOutput, off int64, _ error) {
 	if err := r.meets(o, ""); err != nil {
 		return nil, 0, err
 	}
 	h, meta := headersOf(o, *in.Key)
+	r.tellExpiry(o, decodePairs(o.Xattr(tagsXattr)))
 	out := &s3.GetObjectOutput{
 		ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), AcceptRanges: new("bytes"), Metadata: meta, StorageClass: types.StorageClassStandard,
 		ContentType: h[0], ContentEncoding: h[1], ContentDisposition: h[2], ContentLanguage: h[3], CacheControl: h[4], ExpiresString: h[5], WebsiteRedirectLocation: h[6],

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,17 +25,56 @@ type listedUpload struct {
 
 var errEnough = errors.New("the page is full")
 
-// uploads lists the uploads of the user: one more than the limit, if there are so many. The leader cannot apply the delimiter: an id may have it.
-func (b *bucket) uploads(ctx context.Context, q objects.Query, afterID string) (list []listedUpload, err error) {
-	records, last := objects.Query{Prefix: object.UploadsOf(b.uid()) + object.RecordPrefix + q.Prefix}, q.After
+// uploaders returns the folders of the users whose uploads the caller may list and abort. The owner pays for all.
+func (b *bucket) uploaders(ctx context.Context) (users []string, err error) {
+	if !b.member || !b.owns() {
+		return []string{object.UploadsOf(b.uid())}, nil
+	}
+	err = b.Uploads().Pages(ctx, objects.Query{Delimiter: "/"}, func(keys []*metapb.ListedKey) error {
+		for _, k := range keys {
+			users = append(users, k.Key)
+		}
+		return nil
+	})
+	return users, err
+}
+
+// uploads is uploadsOf for all those users.
+func (b *bucket) uploads(ctx context.Context, q objects.Query, afterID string) (list []listedUpload, _ error) {
+	users, err := b.uploaders(ctx)
+	for _, user := range users {
+		more, err := b.uploadsOf(ctx, user, q, afterID)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, more...)
+		slices.SortFunc(list, func(x, y listedUpload) int { return cmp.Or(strings.Compare(x.key, y.key), strings.Compare(x.id, y.id)) })
+		list = slices.Compact(list)
+		list = list[:min(len(list), q.Limit+1)]
+	}
+	return list, err
+}
+
+// abortOthers aborts an upload of another user, if the caller may.
+func (r *request) abortOthers(id string) bool {
+	b := r.bucket
+	users, _ := b.uploaders(r.ctx) // the caller has an answer already
+	return object.IsUploadID(id) && slices.ContainsFunc(users, func(user string) bool {
+		return user != object.UploadsOf(b.uid()) && removeUpload(r.ctx, b.Uploads(), object.Upload{User: user, Key: r.key, ID: id}, object.EmptyETag) == nil
+	})
+}
+
+// uploadsOf lists the uploads of a user: one more than the limit, if there are so many. The leader cannot apply the delimiter: an id may have it.
+func (b *bucket) uploadsOf(ctx context.Context, user string, q objects.Query, afterID string) (list []listedUpload, err error) {
+	records, last := objects.Query{Prefix: user + object.RecordPrefix + q.Prefix}, q.After
 	if q.After != "" {
-		records.After = b.upload(q.After, cmp.Or(afterID, "g")).Record()
+		records.After = object.Upload{User: user, Key: q.After, ID: cmp.Or(afterID, "g")}.Record()
 	}
 	err = b.Uploads().Pages(ctx, records, func(keys []*metapb.ListedKey) error {
 		for _, k := range keys {
 			u, ok := object.UploadOf(k.Key)
 			rest, below := strings.CutPrefix(u.Key, q.Prefix)
-			if !ok || !below || k.Uid != b.uid() && b.uid() != 0 {
+			if !ok || !below || object.UploadsOf(k.Uid) != user && b.uid() != 0 {
 				continue
 			}
 			if before, _, found := strings.Cut(rest, q.Delimiter); !found || q.Delimiter == "" {

@@ -203,7 +203,9 @@ func (*calls) UploadPart(ctx context.Context, in *s3.UploadPartInput) (*s3.Uploa
 func (*calls) AbortMultipartUpload(ctx context.Context, in *s3.AbortMultipartUploadInput) error {
 	r := requestOf(ctx)
 	u, err := r.unclaimed(*in.UploadId)
-	if err != nil {
+	if err != nil && r.abortOthers(*in.UploadId) {
+		return nil
+	} else if err != nil {
 		_ = removeOrphans(r.ctx, r.bucket.Uploads(), r.bucket.upload(r.key, *in.UploadId)) // else they expire
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/versity/versitygw/auth"
 	"github.com/versity/versitygw/s3api/controllers"
 	"github.com/versity/versitygw/s3err"
+
+	"dfs/object"
 )
 
 // operation is one kind of request. The same entry says what a request needs and what it does, so the two cannot differ.
@@ -85,6 +87,22 @@ var operations = map[string]*operation{
 	"PUT bucket tagging":              {"PutBucketTagging", "s3:PutBucketTagging", "", needsBody | needsSum, by(library.PutBucketTagging)},
 	"DELETE bucket tagging":           {"DeleteBucketTagging", "s3:PutBucketTagging", "", 0, removes(tagsSetting)},
 
+	"GET bucket lifecycle":    {"GetBucketLifecycleConfiguration", "s3:GetLifecycleConfiguration", "", signed, own(http.StatusOK, (*request).getLifecycle)},
+	"PUT bucket lifecycle":    {"PutBucketLifecycleConfiguration", "s3:PutLifecycleConfiguration", "", signed | needsBody, own(http.StatusOK, (*request).putLifecycle)},
+	"DELETE bucket lifecycle": {"DeleteBucketLifecycle", "s3:PutLifecycleConfiguration", "", signed, removes(object.LifecycleSetting)},
+
+	// Features that dfs lacks are switched off.
+	"GET bucket encryption":     {"GetBucketEncryption", "s3:GetEncryptionConfiguration", "", 0, lacks("ServerSideEncryptionConfigurationNotFoundError")},
+	"DELETE bucket encryption":  {"DeleteBucketEncryption", "s3:PutEncryptionConfiguration", "", signed, removes("encryption")},
+	"GET bucket replication":    {"GetBucketReplication", "s3:GetReplicationConfiguration", "", 0, lacks("ReplicationConfigurationNotFoundError")},
+	"DELETE bucket replication": {"DeleteBucketReplication", "s3:PutReplicationConfiguration", "", signed, removes("replication")},
+	"GET bucket website":        {"GetBucketWebsite", "s3:GetBucketWebsite", "", 0, lacks("NoSuchWebsiteConfiguration")},
+	"DELETE bucket website":     {"DeleteBucketWebsite", "s3:DeleteBucketWebsite", "", signed, removes("website")},
+	"GET bucket notification":   {"GetBucketNotificationConfiguration", "s3:GetBucketNotification", "", 0, says("NotificationConfiguration", "")},
+	"GET bucket logging":        {"GetBucketLogging", "s3:GetBucketLogging", "", 0, says("BucketLoggingStatus", "")},
+	"GET bucket accelerate":     {"GetBucketAccelerateConfiguration", "s3:GetAccelerateConfiguration", "", 0, says("AccelerateConfiguration", "")},
+	"GET bucket requestPayment": {"GetBucketRequestPayment", "s3:GetBucketRequestPayment", "", 0, says("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")},
+
 	"GET object":            {"GetObject", "s3:GetObject", read, eachObject, by(library.GetObject)},
 	"HEAD object":           {"HeadObject", "s3:GetObject", read, eachObject, by(library.HeadObject)},
 	"GET object attributes": {"GetObjectAttributes", "s3:GetObjectAttributes", read, eachObject, own(http.StatusOK, (*request).getAttributes)},
@@ -97,7 +115,7 @@ var operations = map[string]*operation{
 	"PUT object tagging":    {"PutObjectTagging", "s3:PutObjectTagging", "", eachObject | needsBody, by(library.PutObjectTagging)},
 	"DELETE object tagging": {"DeleteObjectTagging", "s3:DeleteObjectTagging", "", eachObject, by(library.DeleteObjectTagging)},
 
-	"POST object uploads":    {"CreateMultipartUpload", "s3:PutObject", write, signed, by(library.CreateMultipartUpload)},
+	"POST object uploads":    {"CreateMultipartUpload", "s3:PutObject", write, 0, by(library.CreateMultipartUpload)},
 	"PUT object uploadId":    {"UploadPart", "s3:PutObject", write, objectBody, by(library.UploadPart)},
 	"COPY object uploadId":   {"UploadPartCopy", "s3:PutObject", write, signed, by(library.UploadPartCopy)},
 	"GET object uploadId":    {"ListParts", "s3:ListMultipartUploadParts", write, 0, by(library.ListParts)},
@@ -112,6 +130,9 @@ var (
 		metadataInventoryTable metadataJournalTable metadataTable metrics notification object-lock renameObject replication requestPayment restore retention
 		select session torrent versioning website`)
 	topics = append(strings.Fields(`acl attributes cors delete location ownershipControls policy policyStatus publicAccessBlock tagging uploadId uploads versions`), unbuiltTopics...)
+
+	// A read of an object ignores the other unbuilt topics: pages add parameters such as "session" to their links.
+	objectTopics = strings.Fields(`annotation legal-hold retention torrent`)
 )
 
 // route finds the operation of a request.
@@ -124,6 +145,9 @@ func (r *request) route() (*operation, error) {
 	}
 	for name := range r.http.QueryArgs().All() {
 		if i := slices.Index(topics, string(name)); i >= 0 && !r.http.IsOptions() {
+			if names == "object" && (r.http.IsGet() || r.http.IsHead()) && slices.Contains(unbuiltTopics, topics[i]) && !slices.Contains(objectTopics, topics[i]) {
+				continue
+			}
 			if topic != "" {
 				return nil, invalid("The parameters " + topic + " and " + topics[i] + " exclude each other.")
 			}

@@ -16,8 +16,8 @@ import (
 
 	"dfs/internal/input"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
-	"dfs/s3/policy"
 )
 
 // policyOf returns the policy of a bucket, or nil.
@@ -40,12 +40,47 @@ func (g *Gateway) policyOf(b *metapb.Bucket) (policy.Policy, error) {
 	return parsed, nil
 }
 
-// decide asks the policy of a bucket.
+var errKeyPolicy = denied("The policy of this key does not allow that: see 'dfs s3 key policy'.")
+
+// limitsOf returns the policy of a key, or nil.
+func (g *Gateway) limitsOf(k *metapb.AccessKey) (policy.Policy, error) {
+	if len(k.GetPolicy()) == 0 {
+		return nil, nil
+	}
+	parsed := g.keyPolicies.get(k, func() policy.Policy {
+		p, _ := policy.ParseForKey(k.Policy) // nil says it
+		return p
+	})
+	if parsed == nil {
+		return nil, denied("This gateway cannot read the policy of the key: upgrade it.")
+	}
+	return parsed, nil
+}
+
+// keyAllows asks the policy of the caller's key. A snapshot needs the right under both names.
+func (r *request) keyAllows(b *bucket, w *wish) bool {
+	return r.limits == nil || r.ask(r.limits, b, w) == policy.Allow && (b.snapshot == "" || r.keyAllows(&bucket{entry: &metapb.Bucket{Name: b.name}}, w))
+}
+
+// keyLists reports whether the policy of the caller's key lets it know of a bucket.
+func (r *request) keyLists(entry *metapb.Bucket) bool {
+	b := &bucket{entry: entry}
+	return r.keyAllows(b, &wish{action: "s3:ListBucket"}) || r.keyAllows(b, &wish{action: "s3:GetBucketLocation"})
+}
+
+// decide asks the policy of a bucket. That of the key can only deny.
 func (r *request) decide(b *bucket, w *wish) policy.Effect {
-	if b.policy == nil {
+	switch {
+	case !r.keyAllows(b, w):
+		return policy.Deny
+	case b.policy == nil:
 		return policy.Silent
 	}
-	q := policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Values: func(name, tag string) []string { return r.values(w, name, tag) }}
+	return r.ask(b.policy, b, w)
+}
+
+func (r *request) question(b *bucket, w *wish) *policy.Request {
+	q := &policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Values: func(name, tag string) []string { return r.values(w, name, tag) }}
 	q.Unknown = func(name string) bool {
 		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero()
 	}
@@ -58,14 +93,18 @@ func (r *request) decide(b *bucket, w *wish) policy.Effect {
 	if w.action == "s3:GetObjectAttributes" { // it tells what a HEAD does
 		q.Actions = append(q.Actions, "s3:GetObject")
 	}
-	effect := b.policy.Decide(&q)
+	return q
+}
+
+func (r *request) ask(p policy.Policy, b *bucket, w *wish) policy.Effect {
+	effect := p.Decide(r.question(b, w))
 	if effect == policy.Deny || w.object == nil || !strings.HasSuffix(w.object.Xattr(tagsXattr), object.StaleTags) {
 		return effect
 	}
 	// The tags were set for other data, so they can still deny a request, but not allow one.
 	untagged := *w
 	untagged.object = nil
-	if without := r.decide(b, &untagged); without != policy.Allow {
+	if without := r.ask(p, b, &untagged); without != policy.Allow {
 		return without
 	}
 	return effect
@@ -119,7 +158,7 @@ func (r *request) values(w *wish, name, tag string) []string {
 		return slices.Collect(maps.Keys(r.tags))
 	case "x-amz-copy-source":
 		if bucket, key, _, err := backend.ParseCopySource(r.header(short)); err == nil {
-			value = bucket + "/" + key
+			value = bucket + "/" + r.trimmed(key)
 		}
 	default:
 		value = cmp.Or(r.begun[short], r.header(short))

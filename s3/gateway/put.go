@@ -13,6 +13,7 @@ import (
 
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/object/policy"
 )
 
 // putMax is the size of the largest object of one request, and of the largest part.
@@ -60,7 +61,11 @@ func (r *request) receive(b objects.Bucket, t *objects.Target, body io.Reader, e
 
 // condition returns the condition of a write.
 func (r *request) condition() object.Condition {
-	return object.Condition{Match: unquoted(r.header("If-Match")), NoneMatch: unquoted(r.header("If-None-Match"))}
+	c := object.Condition{Match: unquoted(r.header("If-Match")), NoneMatch: unquoted(r.header("If-None-Match"))}
+	if r.limits != nil && r.limits.DeniesByName(r.question(r.bucket, &wish{action: policy.Replace, key: r.key})) {
+		c.NoneMatch = object.Any
+	}
+	return c
 }
 
 // unquoted returns an ETag of a condition. An empty one in quotes stays a condition.
@@ -82,6 +87,7 @@ func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out 
 	if err != nil {
 		return out, err
 	}
+	r.tellExpiry(o, r.tags)
 	sum := parseChecksum(o.Digest.Checksum)
 	out.ETag, out.Size, out.ChecksumType = *quoted(o.ETag()), new(o.Size()), sum.kind()
 	sum.into(&out)

@@ -22,6 +22,7 @@ import (
 
 	"dfs/internal/activity"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
 )
 
@@ -42,6 +43,7 @@ type request struct {
 	begun           map[string]string // the headers with which its multipart upload began
 	caller          *metapb.AccessKey // nil: anonymous
 	signature       string            // its version, as policies name it
+	limits          policy.Policy     // of the caller's key; nil: none
 	bucket          *bucket           // nil: the operation needs none
 
 	op       activity.Operation
@@ -96,7 +98,7 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	if r.active.Add(1) > requestsMax {
 		return nil, apiError(s3err.ErrSlowDown)
 	}
-	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.authorize, r.refuseUnbuilt, r.readLargeDocument, r.checkSums} {
+	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.readLargeDocument, r.checkSums} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -104,7 +106,10 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	r.tell(utils.ContextKeyIsRoot, true) // so the library checks no rights
 	r.tell(utils.ContextKeyAccount, auth.Account{})
 	r.tell(utils.ContextKeyParsedAcl, auth.ACL{})
-	r.tell(utils.ContextKeyRegion, r.cfg.Region)
+	r.tell(utils.ContextKeyRegion, r.region())
+	if r.form == nil && !r.asks("response-content-type") { // with that one, a stranger's link could turn an upload into a page
+		utils.ContextKeyPublicBucket.Delete(&r.routed)
+	}
 	return r.operation.serve(r)
 }
 
@@ -141,6 +146,13 @@ func (r *request) readTarget() error {
 		}
 	}
 	r.bucketName, r.key, _ = strings.Cut(whole[1:], "/")
+	if r.isProbe(whole) {
+		r.operation, r.op.Kind = probe, probe.name
+		return nil
+	}
+	if key := r.trimmed(r.key); key != r.key {
+		r.key, whole = key, "/"+r.bucketName+"/"+key
+	}
 	if r.routed.bucket, r.routed.path = r.bucketName, whole; whole != "/" && !object.IsBucketName(r.bucketName) {
 		return s3err.GetBucketErr(s3err.ErrInvalidBucketName, r.bucketName)
 	}
@@ -151,6 +163,22 @@ func (r *request) readTarget() error {
 		return nil
 	}
 	return checkNewKey(r.key)
+}
+
+// trimmed returns a key as Config.TrimSlashes wants it. One with nothing but slashes stays, or it would name the bucket.
+func (g *Gateway) trimmed(key string) string {
+	if g.cfg.TrimSlashes {
+		return cmp.Or(strings.TrimLeft(key, "/"), key)
+	}
+	return key
+}
+
+// trimPrefix comes after the signature, which covers the prefix as it was sent.
+func (r *request) trimPrefix() error {
+	if r.cfg.TrimSlashes && r.asks("prefix") {
+		r.http.QueryArgs().Set("prefix", strings.TrimLeft(r.parameter("prefix"), "/"))
+	}
+	return nil
 }
 
 func checkKey(key string) error {

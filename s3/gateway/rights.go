@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/versity/versitygw/auth"
@@ -14,9 +15,9 @@ import (
 	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
 	"dfs/rpc"
-	"dfs/s3/policy"
 )
 
 // An access key is a member of each bucket within its folder. A member acts as the user of its key.
@@ -56,16 +57,32 @@ func (r *request) lookUp(name string) (entry *metapb.Bucket, snapshot string, er
 	return nil, "", s3err.GetBucketErr(s3err.ErrNoSuchBucket, name)
 }
 
+// removedBucket stands in for a bucket that the caller could make again, so that its snapshots can be read. The result may be nil.
+func (r *request) removedBucket(name string, lookUp error) (_ *metapb.Bucket, snapshot string) {
+	i := strings.LastIndex(name, object.SnapshotMark)
+	if i < 0 || r.caller == nil || r.caller.ReadOnly || !object.IsBucketName(name) || !errors.Is(lookUp, apiError(s3err.ErrNoSuchBucket)) {
+		return nil, ""
+	}
+	b := &metapb.Bucket{Name: name[:i], Path: []byte(path.Join(string(r.caller.Actor.Path), name[:i])), Owner: r.caller.Actor}
+	then := &metapb.Scope{Actor: b.Owner, Path: b.Path, Snapshot: name[i+len(object.SnapshotMark):], KeyMade: r.caller.Made}
+	if !errors.Is(r.reach(b), dfs.ENXIO) || r.store.Bucket(then).Reach(r.ctx) != nil {
+		return nil, ""
+	}
+	return b, then.Snapshot
+}
+
 // enter returns a bucket. owner is what the client expects, or empty.
 func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	b := &bucket{name: strings.Clone(name)}
 	if b.entry, b.snapshot, err = r.lookUp(name); err != nil {
-		return nil, err
+		if b.entry, b.snapshot = r.removedBucket(b.name, err); b.entry == nil {
+			return nil, err
+		}
 	}
 	if b.actor, b.member = b.entry.Owner, r.isMember(b.entry); b.member {
 		b.actor = r.caller.Actor
 	}
-	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, KeyMade: r.caller.GetMade(), Guest: !b.member})
+	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Folder: b.entry.Folder, Snapshot: b.snapshot, KeyMade: r.caller.GetMade(), Guest: !b.member})
 	b.policy, err = r.policyOf(b.entry)
 	switch {
 	case owner != "" && owner != b.ownerID():
@@ -119,6 +136,9 @@ func (b *bucket) ownerID() string {
 // authorize enters the bucket of a request, and checks all rights that depend on no object.
 func (r *request) authorize() (err error) {
 	op, changes := r.operation, r.http.IsPut() || r.http.IsPost() || r.http.IsDelete()
+	if r.limits, err = r.limitsOf(r.caller); err != nil {
+		return err
+	}
 	switch {
 	case r.caller == nil && op.has(signed):
 		return errDenied
@@ -146,7 +166,7 @@ func (r *request) authorize() (err error) {
 		err = cmp.Or(err, r.may(r.bucket, wish{action: "s3:PutObjectTagging", grant: write, key: r.key}))
 	}
 	if err = cmp.Or(r.may(r.bucket, r.wish()), err); err != nil && r.http.IsHead() {
-		r.http.Response.Header.Set("X-Amz-Bucket-Region", r.cfg.Region) // SDKs ask for it without a key
+		r.http.Response.Header.Set("X-Amz-Bucket-Region", r.region()) // SDKs ask for it without a key
 	}
 	return err
 }
@@ -156,6 +176,8 @@ func (r *request) reauthorize() error {
 	if r.caller != nil {
 		if k, err := r.accessKey(r.caller.Id); k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
 			return cmp.Or(err, denied("The key has ended during this request."))
+		} else if !bytes.Equal(k.Policy, r.caller.Policy) {
+			return denied("The policy of the key has changed during this request.")
 		}
 	}
 	if r.bucket == nil {
@@ -165,7 +187,7 @@ func (r *request) reauthorize() error {
 	switch {
 	case err != nil || entry == r.bucket.entry:
 		return err
-	case !bytes.Equal(entry.Path, r.bucket.entry.Path):
+	case !bytes.Equal(entry.Path, r.bucket.entry.Path) && (entry.Folder == 0 || entry.Folder != r.bucket.entry.Folder):
 		return denied("Another bucket has got this name during this request.")
 	}
 	return r.authorize()
@@ -194,6 +216,8 @@ func (r *request) wish() wish {
 // may is the one place that decides by policy and ACL.
 func (r *request) may(b *bucket, w wish) error {
 	switch effect := r.decide(b, &w); {
+	case effect == policy.Deny && !r.keyAllows(b, &w):
+		return errKeyPolicy
 	case effect == policy.Deny && r.caller != nil:
 		return s3err.GetExplicitDenyAccessErr(r.caller.Id, w.action, auth.ResourceArnPrefix+w.resource(b), "a resource-based policy")
 	case effect == policy.Deny:

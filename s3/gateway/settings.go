@@ -19,7 +19,7 @@ import (
 
 // Names in metapb.Bucket.Settings. They are part of the disk format.
 const (
-	ownerSetting     = "owner"              // the id of a key
+	ownerSetting     = object.OwnerSetting  // the id of a key
 	aclSetting       = "acl"                // JSON, see acl
 	policySetting    = object.PolicySetting // as the client has sent it
 	corsSetting      = "cors"               // likewise
@@ -58,6 +58,21 @@ func removes(setting string) handler {
 	return own(http.StatusNoContent, func(r *request) error { return r.set(setting, nil) })
 }
 
+// lacks returns the handler for a setting that no bucket has.
+func lacks(code string) handler {
+	return own(http.StatusOK, func(*request) error { return refusal(http.StatusNotFound, code, "The bucket has no such setting.") })
+}
+
+// says returns the handler for a setting that is the same for all buckets.
+func says(root, content string) handler {
+	return own(http.StatusOK, func(r *request) error {
+		d := newDocument(root, 256)
+		d.b = append(d.b, content...)
+		r.document = d.end()
+		return nil
+	})
+}
+
 // setting returns a setting of a bucket. The library asks for the CORS rules before it knows the caller.
 func (r *request) setting(setting string, absent s3err.ErrorCode) ([]byte, error) {
 	entry, _, err := r.lookUp(r.bucketName)
@@ -72,7 +87,23 @@ func (*calls) PutBucketCors(ctx context.Context, _ string, rules []byte) error {
 }
 
 func (*calls) GetBucketCors(ctx context.Context, _ string) ([]byte, error) {
-	return requestOf(ctx).setting(corsSetting, s3err.ErrNoSuchCORSConfiguration)
+	r := requestOf(ctx)
+	rules, err := r.setting(corsSetting, s3err.ErrNoSuchCORSConfiguration)
+	if len(r.cfg.Origins) == 0 || r.bucket != nil || !errors.Is(err, apiError(s3err.ErrNoSuchCORSConfiguration)) { // with a bucket, the client itself asks
+		return rules, err
+	}
+	d := &document{root: "CORSConfiguration"}
+	d.open(d.root)
+	d.open("CORSRule")
+	for name, values := range map[string][]string{
+		"AllowedOrigin": r.cfg.Origins, "AllowedMethod": {"GET", "HEAD", "PUT", "POST", "DELETE"}, "AllowedHeader": {"*"}, "ExposeHeader": {"ETag", "*"},
+	} {
+		for _, value := range values {
+			d.text(name, value)
+		}
+	}
+	d.close("CORSRule")
+	return d.end(), nil
 }
 
 func (*calls) PutBucketTagging(ctx context.Context, _ string, tags map[string]string) error {

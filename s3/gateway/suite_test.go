@@ -27,7 +27,7 @@ func TestSuiteOfVersitygw(t *testing.T) {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CA_BUNDLE": "", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
 		t.Setenv(name, value)
 	}
-	s, cases := newSite(t, Config{}), integration.GetIntTests()
+	s, cases := newSite(t, Config{Region: object.Region}), integration.GetIntTests()
 	s.playAdmin()
 	for i, name := range slices.Sorted(maps.Keys(cases)) {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"dfs/internal/health"
+	"dfs/internal/loopback"
 	"dfs/test/s3client"
 )
 
@@ -219,4 +221,47 @@ func TestS3MemoryWithManyTransfers(t *testing.T) {
 	if t.Logf("the gateway has taken %d MiB", peak>>10); err != nil || peak>>10 >= 512 {
 		t.Errorf("want less than 512 MiB: %v", err)
 	}
+}
+
+func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
+	t.Parallel()
+	addrs, err := loopback.Free(1)
+	must(t, cmp.Or(err, buildS3()))
+	dir, program := t.TempDir(), filepath.Join(binaries, "dfs")
+	ready := func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }
+	start := func(secret string) (c *s3client.Client, kill func()) {
+		cmd := exec.Command(program, "serve", "--dir", dir, "--listen", addrs[0])
+		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one,two"}, t.Output()
+		must(t, cmd.Start())
+		kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+		t.Cleanup(kill)
+		must(t, eventually(3*time.Minute, "the port", ready))
+		return s3client.New("http://"+addrs[0], s3ID, secret), kill
+	}
+	first, kill := start("it's a secret")
+	must(t, first.Put("one//avatars/1", []byte("text")))
+	_, err = first.Do(io.Discard, http.MethodOptions, "two/k", nil, "Origin", "http://page.test", "Access-Control-Request-Method", "PUT")
+	must(t, err)
+	if kill(); ready() == nil {
+		t.Error("the health check passes without a server")
+	}
+	second, _ := start(s3Secret)
+	if text, err := second.Get("one/avatars/1"); string(text) != "text" || first.Put("two/k", nil) == nil {
+		t.Errorf("after a restart with a new secret: %q, %v", text, err)
+	}
+	command(t, dir, "sh", "-ec", `export DFS_MASTERS=$(cat masters); $0 s3 key policy dev addonly; $0 s3 key policy dev | grep ReplaceObject`, program)
+	if must(t, second.Put("two/k", nil)); second.Put("two/k", nil) == nil {
+		t.Error("a key that may only add has replaced an object")
+	}
+}
+
+func TestS3AndAMountShareABucket(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	box := c.mount(t).dir + "/box"
+	_, err := client.Do(io.Discard, http.MethodPost, "box/k?uploads", nil)
+	must(t, err)
+	command(t, box, "sh", "-exc", `test -z "$(ls -A)"; test -d .s3-uploads; touch .s3-own`)
+	c.says(t, 1, "s3-own: its name is reserved", "s3", "bucket", "omitted", box)
 }

@@ -31,7 +31,8 @@ An object is a file, and a bucket is a folder. 'dfs s3 key add' makes access key
 keeps no data, so any number of them can run behind a load balancer.
 
 On a loopback address it speaks HTTP, and on any other HTTPS. Without --tls-certificate it makes
-a certificate in --dir. Give its clients the file s3.crt from there, as AWS_CA_BUNDLE.
+a certificate in --dir. Give its clients the file s3.crt from there, as AWS_CA_BUNDLE,
+SSL_CERT_FILE and NODE_EXTRA_CA_CERTS.
 
 Each flag is also a variable of the environment: --admin-listen is DFS_ADMIN_LISTEN.`
 
@@ -74,7 +75,11 @@ func newCommand() *cobra.Command {
 	f.StringVar(&o.certificate, "tls-certificate", "", "file with a certificate for HTTPS and its key, as PEM; it is read again each minute")
 	f.BoolVar(&o.plain, "plain-http", false, "speak HTTP on a network too, for instance behind a proxy")
 	f.StringVar(&o.proxies, "trusted-proxies", "", "addresses or networks of the proxies whose X-Forwarded-For and X-Forwarded-Proto count in bucket policies, separated by commas")
-	f.StringVar(&o.gateway.Region, "region", object.Region, "region that clients have to name")
+	f.StringVar(&o.gateway.Region, "region", "", "region that clients have to name (default: any)")
+	f.StringSliceVar(&o.gateway.Origins, "cors-origins", nil, "origins of the web pages that may use buckets without CORS rules, separated by commas; * allows all")
+	f.BoolVar(&o.gateway.TrimSlashes, "trim-slashes", false, "drop the slashes at the beginning of keys and prefixes, as MinIO does")
+	f.DurationVar(&o.gateway.Day, "lifecycle-day", 0, "length of a day in lifecycle rules, for tests")
+	f.Lookup("lifecycle-day").Hidden = true
 	f.StringVar(&o.gateway.Domain, "domain", "", "also serve each bucket as BUCKET.DOMAIN")
 	f.StringVar(&o.uploadsIdle, "uploads-idle", "7d", "remove a multipart upload after so long without a new part; 0: never")
 	f.DurationVar(&o.client.OpTimeout, "op-timeout", 30*time.Second, "how long each step of a request waits for the cluster")
@@ -112,6 +117,8 @@ func (o *options) complete(cmd *cobra.Command) (err error) {
 		return cli.Usagef("--uploads-idle=%s: want a time, for example 7d, or 0", o.uploadsIdle)
 	case len(c.Masters) == 0:
 		return cli.Usagef("--masters (or %s) must be set", cli.EnvName("masters"))
+	case o.gateway.Day < 0:
+		return cli.Usagef("--lifecycle-day=%v: want more than 0", o.gateway.Day)
 	case c.OpTimeout <= 0:
 		return cli.Usagef("--op-timeout=%v: want more than 0, for example 30s", c.OpTimeout)
 	case o.advertise != "" && !object.IsEndpoint("http://"+o.advertise):

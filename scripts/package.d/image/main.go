@@ -74,7 +74,7 @@ func imageOf(platform *v1.Platform, layerFile string) (v1.Image, error) {
 		OS: platform.OS, Architecture: platform.Architecture, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Env:     []string{"PATH=/usr/bin"},
-			Cmd:     []string{"dfs", "dev", "--dir", "/var/lib/dfs"},
+			Cmd:     []string{"dfs", "serve", "--dir", "/var/lib/dfs"},
 			Volumes: map[string]struct{}{"/var/lib/dfs": {}},
 			Labels:  map[string]string{"org.opencontainers.image.title": "dfs", "org.opencontainers.image.licenses": "Apache-2.0"},
 		},

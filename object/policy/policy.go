@@ -1,4 +1,4 @@
-// Package policy reads the policy of a bucket, and decides requests by it. It is pure.
+// Package policy reads the policy of a bucket or an access key, and decides requests by it. It is pure.
 //
 // Parse refuses all that Decide would ignore: a misspelt condition would open the bucket, and a misspelt denial would stop nobody.
 package policy
@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/versity/versitygw/auth"
 )
 
 // Effect is what a policy says of a request.
@@ -26,7 +24,10 @@ const (
 	Deny   Effect = "Deny"
 )
 
-const everybody = "*"
+const (
+	everybody = "*"
+	arnPrefix = "arn:aws:s3:::"
+)
 
 // Policy is the statements of a bucket. A nil one is silent.
 type Policy []statement
@@ -40,6 +41,7 @@ type statement struct {
 	Condition               map[string]map[string]list[scalar]
 
 	conditions []condition
+	ofKey      bool
 }
 
 // Request has the caller, the action and the resource that a policy allows or denies.
@@ -113,6 +115,13 @@ func ParseStored(text []byte, bucket string) (Policy, error) {
 	}
 	for i := range doc.Statement {
 		s := &doc.Statement[i]
+		if bucket == "" {
+			if err := s.bindToKey(); err != nil {
+				return nil, fmt.Errorf("statement %d: %w", i+1, err)
+			} else if s.Principal == nil {
+				continue
+			}
+		}
 		if err := cmp.Or(s.checkFields(), s.checkScope(bucket), s.readConditions()); err != nil {
 			return nil, fmt.Errorf("statement %d: %w", i+1, err)
 		}
@@ -135,17 +144,14 @@ func (s *statement) checkFields() error {
 	return nil
 }
 
-// minioActions are actions on a bucket that MinIO's policies have, and Amazon's do not.
-var minioActions = []string{"s3:HeadBucket", "s3:ListAllMyBuckets", "s3:ListenBucketNotification"}
-
 // checkScope refuses actions and resources that no request has.
 func (s *statement) checkScope(bucket string) error {
 	var ofBucket, ofObjects bool
 	for _, resource := range slices.Concat(s.Resource, s.NotResource) {
-		pattern, isARN := strings.CutPrefix(resource, auth.ResourceArnPrefix)
+		pattern, isARN := strings.CutPrefix(resource, arnPrefix)
 		name, _, deep := strings.Cut(pattern, "/")
-		if !isARN && pattern != "*" || !matches(name, bucket) {
-			return fmt.Errorf("the resource %q is not within %s%s", resource, auth.ResourceArnPrefix, bucket)
+		if !isARN && pattern != "*" || !s.ofKey && !matches(name, bucket) {
+			return fmt.Errorf("the resource %q is not within %s%s", resource, arnPrefix, bucket)
 		}
 		if err := checkVariables(pattern); err != nil {
 			return err
@@ -153,14 +159,14 @@ func (s *statement) checkScope(bucket string) error {
 		ofBucket, ofObjects = ofBucket || !deep, ofObjects || deep || strings.HasSuffix(name, "*")
 	}
 	for _, name := range slices.Concat(s.Action, s.NotAction) {
-		switch action := auth.Action(name); {
-		case name != "*" && action.IsValid() != nil && !slices.Contains(minioActions, name):
+		switch onObjects := slices.Contains(objectActions, strings.TrimPrefix(name, "s3:")); {
+		case !isAction(name) && !(s.ofKey && s.Effect == Deny && name == Replace):
 			return fmt.Errorf("no action is named %q", name)
-		case strings.Contains(name, "*") || len(s.NotAction)+len(s.NotResource) > 0:
-		case *action.IsObjectAction() && !ofObjects:
-			return fmt.Errorf("%s needs a resource with keys, such as %s%s/*", name, auth.ResourceArnPrefix, bucket)
-		case !*action.IsObjectAction() && !ofBucket:
-			return fmt.Errorf("%s needs the resource %s%s", name, auth.ResourceArnPrefix, bucket)
+		case s.ofKey || strings.Contains(name, "*") || len(s.NotAction)+len(s.NotResource) > 0:
+		case onObjects && !ofObjects:
+			return fmt.Errorf("%s needs a resource with keys, such as %s%s/*", name, arnPrefix, bucket)
+		case !onObjects && !ofBucket:
+			return fmt.Errorf("%s needs the resource %s%s", name, arnPrefix, bucket)
 		}
 	}
 	return nil
@@ -177,6 +183,14 @@ func (p Policy) Keys() (ids []string) {
 // Names reports whether a statement with an effect has the id of a key as its principal.
 func (p Policy) Names(effect Effect, id string) bool {
 	return slices.ContainsFunc(p, func(s statement) bool { return s.Effect == effect && slices.Contains(s.Principal, id) })
+}
+
+// MayDeny reports whether the policy denies a caller an action for any resource, under any condition.
+func (p Policy) MayDeny(caller, action string) bool {
+	return slices.ContainsFunc(p, func(s statement) bool {
+		s.Resource, s.conditions = list[string]{"*"}, nil
+		return s.Effect == Deny && s.concerns(&Request{Caller: caller, Actions: []string{action}})
+	})
 }
 
 // HasConditions reports whether Decide may ask for values of a request.
@@ -210,8 +224,9 @@ func (s *statement) concerns(r *Request) bool {
 		return slices.ContainsFunc(r.Actions, func(name string) bool { return matches(pattern, name) })
 	}
 	resource := func(pattern string) bool {
-		pattern, known := expand(strings.TrimPrefix(pattern, auth.ResourceArnPrefix), r.Caller)
-		return known && matches(pattern, r.Resource)
+		pattern, known := expand(strings.TrimPrefix(pattern, arnPrefix), r.Caller)
+		// In MinIO, a key that may do something with BUCKET/* may also do it with the bucket.
+		return known && (matches(pattern, r.Resource) || s.ofKey && !strings.Contains(r.Resource, "/") && matches(pattern, r.Resource+"/"))
 	}
 	fails := func(c condition) bool {
 		if r.Unknown != nil && r.Unknown(c.name) {

@@ -1,33 +1,38 @@
-package meta
+package keys
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/row"
 	"dfs/object"
 )
 
-// KeyQuery asks for a page of keys.
-type KeyQuery struct {
+// Query asks for a page of keys.
+type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
 	Sort                     bool // read all names of a large folder without an order index
 }
 
-// ListedKey is an object, or a common prefix.
-type ListedKey struct {
+// Listed is an object, or a common prefix.
+type Listed struct {
 	Key           string
 	Ino           dfs.Ino // 0: a common prefix
 	Size, Written uint64
 	Mtime         int64
+	Since         int64 // see object.Since
+	Change        uint64
 	UID           uint32
 	object.Digest // with an ETag, once it is described
 }
 
-// KeyPage is a part of a bucket.
-type KeyPage struct {
-	Keys      []ListedKey
+// Page is a part of a bucket.
+type Page struct {
+	Keys      []Listed
 	Next      string  // the next page begins after this; empty: there is none
 	Unordered dfs.Ino // this folder needs an order index first, and the page is void
 }
@@ -37,9 +42,9 @@ const listedMax = 16 << 10
 
 // lister walks the folders of a page.
 type lister struct {
-	*Keys
-	q      KeyQuery
-	page   KeyPage
+	*Bucket
+	q      Query
+	page   Page
 	from   string // smaller keys are behind it
 	looked int
 	done   bool
@@ -47,15 +52,15 @@ type lister struct {
 
 // List returns keys in the order of their bytes. It leaves out the content of folders below the prefix that the user may not
 // list. Describe must follow.
-func (k *Keys) List(q KeyQuery) (KeyPage, error) {
-	l := &lister{Keys: k, q: q, from: q.Prefix}
+func (k *Bucket) List(q Query) (Page, error) {
+	l := &lister{Bucket: k, q: q, from: q.Prefix}
 	if q.After != "" {
 		l.pass(q.After)
 	}
 	w, err := k.Way(q.Prefix)
 	if err == nil && !w.Deep() {
-		if err = k.may(w.dir, MayRead); err == nil && q.Limit > 0 {
-			err = l.folder(w.dir, strings.TrimSuffix(q.Prefix, w.Key))
+		if err = k.May(w.Dir, meta.MayRead); err == nil && q.Limit > 0 {
+			err = l.folder(w.Dir, strings.TrimSuffix(q.Prefix, w.Key))
 		}
 	}
 	return l.page, err
@@ -85,17 +90,17 @@ func (l *lister) add(key string, ino dfs.Ino) {
 		l.page.Next, l.done = l.page.Keys[n-1].Key, true
 		return
 	}
-	l.page.Keys = append(l.page.Keys, ListedKey{Key: key, Ino: ino})
+	l.page.Keys = append(l.page.Keys, Listed{Key: key, Ino: ino})
 	l.pass(key)
 }
 
 // folder lists a folder whose key is base.
 func (l *lister) folder(dir *row.Inode, base string) error {
-	if dir.Size > sortedMax && !l.v.indexed(dir) && l.slot == 0 && !l.q.Sort {
+	if dir.Size > sortedMax && !indexed(l.V, dir) && l.slot == 0 && !l.q.Sort {
 		l.page.Unordered, l.done = dir.Ino, true
 		return nil
 	}
-	own := base != "" && base >= l.from && isKey(dir)
+	own := base != "" && base >= l.from && meta.IsKey(dir)
 	for start, wanted, more := "", l.q.Limit+1, true; more && !l.done; own = false {
 		if rest, inside := strings.CutPrefix(l.from, base); inside {
 			part, _ := object.Cut(rest)
@@ -105,7 +110,7 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 		}
 		var list []row.Child
 		var err error
-		if list, more, err = l.v.children(dir, start, wanted); err != nil {
+		if list, more, err = children(l.V, dir, start, wanted); err != nil {
 			return err
 		}
 		if own && (len(list) == 0 || list[0].Part != "") {
@@ -128,7 +133,7 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 
 func (l *lister) child(key string, c row.Child) error {
 	folder, most := object.IsFolder(c.Part), object.KeyMax
-	if l.uploads {
+	if l.Uploads {
 		most = object.UploadKeyMax
 	}
 	switch common := l.common(key); {
@@ -137,13 +142,19 @@ func (l *lister) child(key string, c row.Child) error {
 	case key < l.from && (!folder || common != "" || !strings.HasPrefix(l.from, key)):
 	case len(key) > most, !folder && key == "":
 		l.skip(key)
+	case common != "" && folder:
+		has, err := l.hasKeys(c.Ino)
+		if has {
+			l.add(common, 0)
+		}
+		return err
 	case common != "":
 		l.add(common, 0)
 	case !folder && c.Escaped == 0:
 		l.add(key, c.Ino)
 	case !folder:
-		in, err := l.v.InodeRow(c.Ino)
-		if err != nil && !IsVerdict(err) {
+		in, err := l.V.InodeRow(c.Ino)
+		if err != nil && !meta.IsVerdict(err) {
 			return err
 		} else if in != nil && in.S3.Outdone {
 			l.skip(key)
@@ -151,18 +162,37 @@ func (l *lister) child(key string, c row.Child) error {
 			l.add(key, c.Ino)
 		}
 	default:
-		dir, err := l.inode(c.Ino)
+		dir, err := l.Inode(c.Ino)
 		if err == nil && dir != nil {
-			if err = l.may(dir, MayRead|MayExec); err == nil {
+			if err = l.May(dir, meta.MayRead|meta.MayExec); err == nil {
 				err = l.folder(dir, key)
 			}
 		}
-		if err != nil && !IsVerdict(err) {
+		if err != nil && !meta.IsVerdict(err) {
 			return err
 		}
 		l.skip(key)
 	}
 	return nil
+}
+
+// hasKeys reports false for a tree of which S3 has removed each key. Its folders stay for mounts.
+func (l *lister) hasKeys(folder dfs.Ino) (has bool, err error) {
+	dir, err := l.V.InodeRow(folder)
+	if err != nil || dir == nil || meta.IsKey(dir) || dir.Size+2 > uint64(dir.Nlink) {
+		return true, meta.FailureOf(err)
+	}
+	err = l.V.Rows.Scan(row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder)), func(_, b []byte) (bool, error) {
+		list, err := row.DecodeDentries(b)
+		for i := 0; i < len(list) && !has && err == nil; i++ {
+			has, err = l.hasKeys(list[i].Ino)
+		}
+		return !has, err
+	})
+	if !has {
+		l.Seen = append(l.Seen, folder)
+	}
+	return has, err
 }
 
 // skip ends the page at an entry without keys, if there were very many.
@@ -173,31 +203,76 @@ func (l *lister) skip(key string) {
 }
 
 // Describe adds the attributes to listed keys. The view may be later than that of List. A key whose inode is gone keeps what it has.
-func (k *Keys) Describe(keys []ListedKey) error {
-	objects := make([]*ListedKey, 0, len(keys))
+func (k *Bucket) Describe(keys []Listed) error {
+	objects := make([]*Listed, 0, len(keys))
 	for i := range keys {
 		if keys[i].Ino != 0 {
 			objects = append(objects, &keys[i])
 		}
 	}
-	return EachOf(k.v.Rows.Scan, row.KindInode, objects, func(x *ListedKey) uint64 { return uint64(x.Ino) }, func(same []*ListedKey, _, row []byte) (bool, error) {
-		in, err := k.v.Named(same[0].Ino, row)
+	return meta.EachOf(k.V.Rows.Scan, row.KindInode, objects, func(x *Listed) uint64 { return uint64(x.Ino) }, func(same []*Listed, _, row []byte) (bool, error) {
+		in, err := k.V.Named(same[0].Ino, row)
 		if in == nil {
 			return true, err
 		}
-		digest, err := k.digest(in)
+		digest, err := k.Digest(in)
 		if err != nil {
 			return false, err
 		}
-		if err := k.v.May(in, k.cred, MayRead); IsVerdict(err) { // a sum gives a short secret away
+		if err := k.V.May(in, k.Cred, meta.MayRead); meta.IsVerdict(err) { // a sum gives a short secret away
 			digest = object.Digest{}
 		} else if err != nil {
 			return false, err
 		}
 		for _, x := range same {
 			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, in.Mtime.Sec, in.UID
+			x.Since, x.Change = object.Since(&in.Attr, digest), in.Change
 			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum
 		}
 		return true, nil
 	})
+}
+
+// sortedMax is how many names a folder may have without an order index.
+const sortedMax = 1024
+
+// indexed reports whether the view has a whole order index of a folder.
+func indexed(v meta.View, dir *row.Inode) bool {
+	return dir.S3.Ordered == meta.OrderDone && v.SnapshotNumber == 0
+}
+
+// children returns the next children of a folder in order, from a part on. It tries to return so many.
+func children(v meta.View, dir *row.Inode, from string, wanted int) (list []row.Child, more bool, err error) {
+	ino := uint64(dir.Ino)
+	if indexed(v, dir) {
+		err = v.Rows.Scan(append(row.Key1(row.KindOrder, ino), from...), row.After(row.KindOrder, ino), func(k, b []byte) (bool, error) {
+			c, err := row.DecodeChild(k, b)
+			list = append(list, c)
+			return len(list) < wanted, err
+		})
+		return list, len(list) == wanted, err
+	}
+	keepFirst := func() {
+		slices.SortFunc(list, func(a, b row.Child) int {
+			return cmp.Or(strings.Compare(a.Part, b.Part), int(a.Escaped)-int(b.Escaped))
+		})
+		if len(list) > sortedMax {
+			list, more = list[:sortedMax], true
+		}
+	}
+	err = v.Rows.Scan(row.Key1(row.KindDentry, ino), row.After(row.KindDentry, ino), func(_, b []byte) (bool, error) {
+		entries, err := row.DecodeDentries(b)
+		for _, e := range entries {
+			c, ok, readErr := meta.ChildOf(e, v.InodeRow)
+			if err = cmp.Or(err, readErr); ok && c.Part >= from && (!more || c.Part <= list[sortedMax-1].Part) {
+				list = append(list, c)
+			}
+		}
+		if len(list) >= 2*sortedMax {
+			keepFirst()
+		}
+		return true, err
+	})
+	keepFirst()
+	return list, more, err
 }

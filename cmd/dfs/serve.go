@@ -1,0 +1,153 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/client"
+	"dfs/client/files"
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/internal/machine"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// serveOptions is what `dfs serve` adds to `dfs dev`.
+type serveOptions struct {
+	listen, id, secret string
+	buckets            []string
+}
+
+func newServe() *cobra.Command {
+	var ready bool
+	s := &serveOptions{}
+	o := devOptions{masters: 1, chunks: 1, opTimeout: time.Minute, serve: s}
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run a whole dfs with S3 on one port, with its data in one folder",
+		Long: `Runs one master, one chunk server and the dfs-s3 that is beside this program. It needs neither
+root nor FUSE. It keeps one copy of the data, so the loss of that disk loses it.
+
+DFS_ACCESS_KEY and DFS_SECRET_KEY give the key for all files. MINIO_ROOT_USER, MINIO_ROOT_PASSWORD
+and MINIO_DEFAULT_BUCKETS work too. With _FILE behind its name, a variable of the key names a file
+with the value. Without a key, the first start makes one. DIR/s3.env has it.
+
+The gateway speaks plain HTTP, allows all origins, and drops slashes at the beginning of keys.
+It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGINS.`,
+		Example: `  DFS_ACCESS_KEY=admin DFS_SECRET_KEY=change-me-now dfs serve --dir data --buckets photos,logs
+  dfs serve --ready`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if _, port, err := net.SplitHostPort(s.listen); err != nil || strings.Trim(port, "0") == "" {
+				return cli.Usagef("--listen=%s: want HOST:PORT or :PORT", s.listen)
+			}
+			if ready {
+				_, err := probeGateway(cmd.Context(), s.url())
+				return err
+			}
+			if err := s.readVariables(); err != nil {
+				return err
+			}
+			for machine.Exists(filepath.Join(o.dir, fmt.Sprint("chunk-", o.chunks+1))) { // the folder is one of `dfs dev`
+				o.chunks++
+			}
+			return runDev(cmd, o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.dir, "dir", "dfs-data", "folder of all data")
+	f.StringVar(&s.listen, "listen", ":9000", "address to serve S3 on")
+	f.StringSliceVar(&s.buckets, "buckets", nil, "buckets to make if they are missing, separated by commas")
+	f.StringVar(&o.mount, "mount", "", "folder to mount the file system on; empty: no mount")
+	f.StringVar(&o.logLevel, "log-level", "warn", "debug, info, warn or error")
+	f.BoolVar(&ready, "ready", false, "start nothing, and fail unless S3 is ready at --listen: a health check for containers")
+	return cmd
+}
+
+// firstVariable returns the first of some variables that is set, or the text of the file that it names.
+func firstVariable(names ...string) (string, error) {
+	for _, name := range names {
+		if value, file := os.Getenv(name), os.Getenv(name+"_FILE"); value != "" {
+			return value, nil
+		} else if file != "" {
+			text, err := os.ReadFile(file)
+			return strings.TrimSpace(input.Text(string(text))), err
+		}
+	}
+	return "", nil
+}
+
+func (s *serveOptions) readVariables() (err error) {
+	if s.id, err = firstVariable("DFS_ACCESS_KEY", "MINIO_ROOT_USER", "MINIO_ACCESS_KEY"); err == nil {
+		s.secret, err = firstVariable("DFS_SECRET_KEY", "MINIO_ROOT_PASSWORD", "MINIO_SECRET_KEY")
+	}
+	if err == nil && s.id+s.secret != "" && (len(s.id) < 3 || len(s.secret) < 8) {
+		return cli.Usagef("a key needs DFS_ACCESS_KEY with at least 3 characters, and DFS_SECRET_KEY with at least 8")
+	}
+	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ' ' })
+	for _, name := range s.buckets {
+		if !object.IsBucketName(name) {
+			return cli.Usagef("%q: the name of a bucket has %s", name, object.BucketRule)
+		}
+	}
+	return err
+}
+
+func (*serveOptions) secure() bool { return os.Getenv("DFS_TLS_CERTIFICATE") != "" }
+
+// url returns the address of the gateway for this machine.
+func (s *serveOptions) url() string {
+	host, port, _ := net.SplitHostPort(s.listen)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	if s.secure() {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}
+
+// gatewayDefaults are those of MinIO. The variables of the user come later, and win.
+func (s *serveOptions) gatewayDefaults() []string {
+	return []string{fmt.Sprint("DFS_PLAIN_HTTP=", !s.secure()), "DFS_CORS_ORIGINS=*", "DFS_TRIM_SLASHES=true"}
+}
+
+// prepareBuckets gives a single chunk server a policy that it can meet, and makes the missing buckets as the key would.
+func (d *dev) prepareBuckets(ctx context.Context, g *global, key *metapb.AccessKey) (err error) {
+	c, err := client.Dial(ctx, client.Config{Masters: d.masters, Mountpoint: "dfs serve", OpTimeout: d.o.opTimeout, Logger: d.logger})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if one, _ := dfs.Copies(1); d.o.chunks == 1 {
+		if err := c.SetPolicy(ctx, dfs.Cred{}, dfs.RootIno, one); err != nil {
+			return err
+		}
+	}
+	have, err := g.Buckets(ctx)
+	for _, name := range d.o.serve.buckets {
+		if err != nil || slices.ContainsFunc(have, func(b *metapb.Bucket) bool { return b.Name == name }) {
+			continue
+		}
+		b := &metapb.Bucket{
+			Name: name, Path: []byte("/" + name), Settings: map[string][]byte{object.OwnerSetting: []byte(key.Id)},
+			Owner: &metapb.Actor{Cred: &metapb.Cred{}, Umask: 0o022, Path: []byte("/")},
+		}
+		if err = cmp.Or(files.As(ctx, c, dfs.Cred{}).MkdirAll(name, 0o755), c.Sync(ctx)); err == nil {
+			err = g.putBucket(ctx, "", &metapb.PutBucketRequest{Bucket: b})
+		}
+	}
+	return err
+}

@@ -1,0 +1,127 @@
+package keys
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/meta"
+	"dfs/meta/row"
+	"dfs/object"
+)
+
+// Object is a file or a folder as S3 shows it.
+type Object struct {
+	Attr    dfs.Attr
+	Digest  object.Digest
+	Xattrs  []object.Xattr
+	Extents []dfs.Extent // the first ones
+	More    bool
+	Closed  bool // its mode keeps others out, or that of a folder from the bucket down
+}
+
+// Find returns an object that the user may read, with at most so many extents.
+func (k *Bucket) Find(key string, extents int) (o Object, err error) {
+	w, err := k.Way(key)
+	if err != nil || w.Deep() {
+		return o, orVerdict(err, dfs.ENOENT)
+	}
+	in, err := k.Object(&w.Way)
+	if err != nil || in == nil {
+		return o, orVerdict(err, dfs.ENOENT)
+	}
+	if err := k.V.May(in, k.Cred, meta.MayRead); err != nil {
+		return o, err
+	}
+	o.Closed = !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })
+	if o.Digest, err = k.Digest(in); err != nil {
+		return o, err
+	}
+	if o.Attr = in.Attr; k.slot != 0 {
+		o.Attr.Ino = in.Ino.In(k.slot)
+	}
+	if o.Xattrs, err = k.V.ObjectXattrs(in); err == nil && extents > 0 {
+		o.Extents, o.More, err = k.V.ExtentsOf(in, 0, extents)
+	}
+	return o, err
+}
+
+// Place returns the folder whose area and policy a key would get. It fails as Publish would, so that no bytes travel in vain.
+func (k *Bucket) Place(key string, c *object.Condition) (dfs.Attr, error) {
+	w, err := k.Way(key)
+	if err == nil {
+		err = k.MayPublish(&w.Way, c)
+	}
+	return w.Dir.Attr, err
+}
+
+// OldRights returns the bounds for a copy of an object that Find has returned. target is the key of the copy in the bucket of
+// today; empty: it goes to another bucket.
+func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRights, err error) {
+	if k.slot == 0 {
+		return r, nil
+	}
+	then, err := k.gatesTo(key)
+	var now []access.Gate
+	if err == nil && target != "" {
+		v := k.today
+		today := &Bucket{KeyReader: meta.KeyReader{V: v, Cred: k.Cred, Inode: v.InodeRow}}
+		if today.top, err = v.ExistingInode(k.Folder); err == nil {
+			now, err = today.gatesTo(target)
+		}
+	}
+	if err != nil {
+		return r, err
+	}
+	for _, g := range now {
+		k.Seen = append(k.Seen, g.Ino)
+	}
+	lost := slices.DeleteFunc(slices.Clone(then), func(g access.Gate) bool {
+		return g.AdmitsAll(meta.MayRead|meta.MayExec) || slices.ContainsFunc(now, func(same access.Gate) bool { return same.Ino == g.Ino })
+	})
+	if len(lost) > 0 {
+		r.Closed = uint32(len(then) - slices.IndexFunc(then, func(g access.Gate) bool { return g.Ino == lost[0].Ino }))
+	}
+	in := &row.Inode{Attr: o.Attr}
+	in.Ino = in.Ino.Real()
+	file, err := gate(k.V, in)
+	if r.Mode, r.GID, r.ACL = dfs.TypeFile|in.Mode&0o777, in.GID, file.ACL; access.NewReader(then, now, file) != "" {
+		r.Mode, r.ACL = r.Mode&^0o077, nil
+	}
+	return r, err
+}
+
+// gatesTo lists the permissions of a key's folders that exist, from the bucket down.
+func (k *Bucket) gatesTo(key string) (list []access.Gate, err error) {
+	w, err := k.Way(key)
+	for _, dir := range append([]*row.Inode{k.top}, w.Folders...) {
+		g, failure := gate(k.V, dir)
+		list, err = append(list, g), cmp.Or(err, failure)
+	}
+	return list, err
+}
+
+func gate(v meta.View, in *row.Inode) (access.Gate, error) {
+	acl, err := v.ACLBytes(in, dfs.XattrAccessACL)
+	return access.Gate{Attr: in.Attr, ACL: bytes.Clone(acl)}, err
+}
+
+// CheckReplaced refuses the removal of a name unless it is a replaced object that a sticky folder leaves to the user.
+// A file whose bytes are not from S3 never counts.
+func CheckReplaced(v meta.View, folder dfs.Ino, name string, uid uint32) error {
+	r := meta.KeyReader{V: v, Inode: v.InodeRow}
+	dir, err := v.ExistingInode(folder)
+	if err != nil {
+		return err
+	}
+	old, err := r.Named(dir, name)
+	if old == nil || !old.S3.Outdone || access.Sticks(&dir.Attr, &old.Attr, &dfs.Cred{UID: uid}) {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	if d, err := r.Digest(old); d.ETag == "" {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	return nil
+}

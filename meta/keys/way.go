@@ -1,0 +1,51 @@
+package keys
+
+import (
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+)
+
+// Way is the folders of a key that exist.
+type Way struct{ meta.Way }
+
+// Deepens reports whether the first missing folder of a spot exists by now.
+func Deepens(v meta.View, s meta.Spot) (bool, error) {
+	r := meta.KeyReader{V: v, Cred: &dfs.Cred{Checked: true}, Inode: v.InodeRow}
+	w, err := r.Walk(&row.Inode{Attr: dfs.Attr{Ino: s.Folder}}, s)
+	if meta.IsVerdict(err) {
+		err = nil
+	}
+	return w.Folder != s.Folder, err
+}
+
+// Emptied returns the names of the folders that may go with so many keys, the deepest first.
+func (w *Way) Emptied(keys int) (list []meta.Entrance) {
+	for i, dir := range slices.Backward(w.Folders) {
+		own := dir == w.Dir && w.Key == ""
+		if dir.Size > 2*uint64(keys) || !dir.S3.Implied && !own && (keys == 1 || dir.S3.Digest.ETag == "") {
+			break
+		}
+		list = append(list, w.Steps[i])
+	}
+	return list
+}
+
+// IsPrivateTo reports whether a gateway has made the folders of an upload for this user. The owner of the bucket can put
+// other folders in their place.
+func (w *Way) IsPrivateTo(uid uint32) bool {
+	return len(w.Folders) == 0 || !slices.ContainsFunc(w.Folders[1:], func(dir *row.Inode) bool { return dir.UID != uid || !dir.S3.Uploads })
+}
+
+// Deepest returns the last folder on the way that has one of these paths, or 0. from is the path of the bucket.
+func (w *Way) Deepest(from string, paths map[string]bool) (folder dfs.Ino) {
+	for _, step := range w.Steps {
+		if from = strings.TrimSuffix(from, "/") + "/" + step.Name; paths[from] {
+			folder = step.Ino
+		}
+	}
+	return folder
+}

@@ -1,0 +1,153 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/keys"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// Access keys and buckets have a path, and from meta.TrustLevel on also the inode of its folder. When that folder moves, the path
+// follows. When it is removed, the next folder with the path takes its place.
+
+// followPause is the least time between two searches that requests have started.
+const followPause = time.Second
+
+// pathOf returns the path of a folder that had a path, from a root. If the folder is gone, that stays.
+func pathOf(v meta.View, folder dfs.Ino, was string) (string, error) {
+	if folder == 0 {
+		return was, nil
+	}
+	now, err := v.DirPath(folder, map[dfs.Ino]string{v.Root(): "/"}, meta.Target{Below: was}.Names()...)
+	if now == "" || len(now) > dfs.PathMax {
+		return was, err
+	}
+	return path.Clean(now), err
+}
+
+// open is keys.Open for a gateway that may not know of a move yet.
+func (l *Leader) open(v meta.View, s *keys.Scope) (*keys.Bucket, error) {
+	k, verdict := keys.Open(v, s)
+	if (s.Folder == 0 || s.Folder == k.Folder) && (s.HomeFolder == 0 || slices.Contains(k.Seen, s.HomeFolder)) {
+		return k, verdict
+	}
+	own, err := pathOf(v, s.Folder, s.Path)
+	home, homeErr := pathOf(v, s.HomeFolder, s.Home)
+	if err = cmp.Or(err, homeErr); verdict == nil || own != s.Path || home != s.Home {
+		select {
+		case l.moves <- struct{}{}:
+		default:
+		}
+	}
+	if err != nil || own == s.Path && home == s.Home {
+		return k, cmp.Or(err, verdict)
+	}
+	if _, inside := object.Below(home, own); !inside {
+		if home = "/"; !s.Guest {
+			return k, dfs.EACCES
+		}
+	}
+	moved := *s
+	moved.Path, moved.Home = own, home
+	return keys.Open(v, &moved)
+}
+
+func (l *Leader) followLoop() {
+	for ctx := l.term.Context(); ctx.Err() == nil; {
+		select {
+		case <-l.moves:
+			l.follow(ctx)
+			wait.For(ctx, followPause)
+		case <-ctx.Done():
+		}
+	}
+}
+
+// follow updates the entries whose folders have moved. Requests are right without it, so it only logs a failure.
+func (l *Leader) follow(ctx context.Context) {
+	var stale []meta.Entry
+	err := l.group.ReadLong(ctx, func(v meta.View) error {
+		look := func(e meta.Entry) (bool, error) {
+			next, err := followed(v, e)
+			stale = append(stale, next...)
+			return true, err
+		}
+		return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, look), v.EachEntry(meta.BucketTable, 0, look))
+	})
+	for some := range slices.Chunk(stale, pageEntries) {
+		err = cmp.Or(err, l.register(ctx, func(v meta.View) (changes []meta.Entry, _ error) {
+			for _, e := range some {
+				if now, err := v.Entry(e.Table, e.Key); err != nil {
+					return nil, err
+				} else if next, err := followed(v.Within(0), now); err == nil {
+					changes = append(changes, next...)
+				}
+			}
+			return changes, nil
+		}))
+	}
+	l.term.Log("cannot update the paths of S3 keys and buckets", err)
+}
+
+// followed returns the next revision of an entry, if it needs one.
+func followed(v meta.View, e meta.Entry) (next []meta.Entry, err error) {
+	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
+	var m proto.Message = key
+	if e.Table == meta.BucketTable {
+		m = bucket
+	}
+	err = proto.Unmarshal(e.Value, m)
+	actor, changed := cmp.Or(key.Actor, bucket.Owner), false
+	if err != nil || actor == nil {
+		return nil, err
+	}
+	locate := func(folder uint64, was []byte) (uint64, []byte) {
+		if folder == 0 {
+			return 0, was
+		}
+		now, pathErr := pathOf(v, dfs.Ino(folder), string(was))
+		there, walkErr := folderAt(v, now)
+		err, changed = cmp.Or(err, pathErr, walkErr), changed || now != string(was) || there != 0 && there != folder
+		return cmp.Or(there, folder), []byte(now)
+	}
+	actor.Folder, actor.Path = locate(actor.Folder, actor.Path)
+	if bucket.Folder, bucket.Path = locate(bucket.Folder, bucket.Path); err != nil || !changed {
+		return nil, err
+	}
+	if _, inside := object.Below(string(actor.Path), string(bucket.Path)); !inside && bucket.Owner != nil {
+		actor.Folder, actor.Path = 0, []byte("/")
+	}
+	bucket.Revision++
+	if next, err = revised(e, m); err != nil { // the longer path does not fit
+		return nil, meta.FailureOf(err)
+	}
+	return next, nil
+}
+
+// folderAt returns the folder with a path, or 0.
+func folderAt(v meta.View, path string) (uint64, error) {
+	attr, err := v.Within(0).Walk(dfs.RootIno, path)
+	if err != nil || !attr.IsDir() || attr.Ino.IsHidden() {
+		return 0, meta.FailureOf(err)
+	}
+	return uint64(attr.Ino), nil
+}
+
+// followFirst is follow before the first page of a listing.
+func (l *Leader) followFirst(ctx context.Context, page *metapb.RegistryPage) {
+	if l != nil && page.From == 0 && l.isNewest() {
+		l.follow(ctx)
+	}
+}
+
+func (l *Leader) isNewest() bool { return l.group.Node().Level() >= meta.TrustLevel }

@@ -1,0 +1,97 @@
+package gateway
+
+import (
+	"cmp"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/s3/lifecycle"
+)
+
+// newestLevel is the format level that lifecycle rules and versions need.
+const newestLevel = 13
+
+// needLevel refuses a feature of newestLevel in an upgraded cluster. Only an admin may close the way back.
+func (r *request) needLevel(b objects.Bucket, what string) error {
+	about, err := b.About(r.ctx)
+	if err == nil && about.GetLevel() < newestLevel {
+		return notImplemented(what + " below format level 13: an admin can run 'dfs config set format-level 13'")
+	}
+	return err
+}
+
+// lifecycleOf returns the rules of a bucket; nil if it has none that this gateway can read.
+func (g *Gateway) lifecycleOf(b *metapb.Bucket) *lifecycle.Config {
+	text := b.GetSettings()[object.LifecycleSetting]
+	if text == nil {
+		return nil
+	}
+	return g.lifecycles.get(b, func() *lifecycle.Config {
+		c, err := lifecycle.Parse(text)
+		if err != nil {
+			g.cfg.Logger.Warn("cannot read the lifecycle rules of a bucket: upgrade this gateway", "bucket", b.Name, "err", err)
+		}
+		return c
+	})
+}
+
+func (r *request) getLifecycle() error {
+	c := r.lifecycleOf(r.bucket.entry)
+	if c == nil {
+		return refusal(http.StatusNotFound, "NoSuchLifecycleConfiguration", "The bucket has no lifecycle rules.")
+	}
+	r.tellTransitionSize()
+	return r.marshal(lifecycle.Config{Rules: c.Rules})
+}
+
+// tellTransitionSize sends Amazon's default. Terraform waits until it reads that back.
+func (r *request) tellTransitionSize() {
+	r.setHeader("X-Amz-Transition-Default-Minimum-Object-Size", "all_storage_classes_128K")
+}
+
+func (r *request) putLifecycle() error {
+	b := r.bucket
+	c, err := lifecycle.Parse(r.http.Request.Body())
+	if mistake, is := errors.AsType[*lifecycle.Error](err); is {
+		return refusal(http.StatusBadRequest, mistake.Code, mistake.Text)
+	}
+	for _, action := range []string{"s3:DeleteObject", "s3:DeleteObjectVersion"} {
+		if r.limits.MayDeny(r.caller.Id, action) || b.policy.MayDeny(r.caller.Id, action) && !(b.member && r.rules(b)) {
+			return denied("A policy denies this key some deletions, so it cannot set rules that delete.")
+		}
+	}
+	c.Set = time.Now().Unix()
+	text, err := xml.Marshal(c)
+	if err = cmp.Or(err, r.needLevel(b.Bucket, "lifecycle rules")); err != nil {
+		return err
+	}
+	r.tellTransitionSize()
+	return r.set(object.LifecycleSetting, text)
+}
+
+// tellExpiry names the first rule by which an object will expire.
+func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
+	c := r.lifecycleOf(r.bucket.entry)
+	if c == nil || r.bucket.snapshot != "" {
+		return
+	}
+	var first time.Time
+	for i := range c.Rules {
+		rule := &c.Rules[i]
+		due := rule.Date()
+		if rule.Days() > 0 {
+			due = timeOf(object.Since(&o.Attr, o.Digest)+1).AddDate(0, 0, rule.Days())
+		}
+		if !due.IsZero() && (first.IsZero() || due.Before(first)) && rule.Concerns(r.key, o.Size(), func() map[string]string { return tags }) {
+			first = due
+			r.setHeader("X-Amz-Expiration", fmt.Sprintf("expiry-date=%q, rule-id=%q", due.UTC().Format(http.TimeFormat), url.PathEscape(rule.ID)))
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/internal/wait"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+	"dfs/s3/lifecycle"
+)
+
+// Each gateway applies the lifecycle rules of all buckets. They need no agreement: each removal names the state that it has seen.
+
+// The pace of sweeps.
+const (
+	sweepsPerDay = 24
+	firstSweep   = time.Minute // after the start
+	sweepRest    = 4           // a pause is at least so many times as long as the sweep before it, up to a day
+)
+
+func (g *Gateway) lifecycleLoop() {
+	every := g.cfg.Day / sweepsPerDay
+	for pause := min(every, firstSweep); g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, pause); {
+		began := time.Now()
+		if err := g.sweepAll(); err != nil && g.ctx.Err() == nil {
+			g.cfg.Logger.Warn("cannot apply some lifecycle rules", "err", err)
+		}
+		pause = min(max(every, sweepRest*time.Since(began)), g.cfg.Day)
+	}
+}
+
+// sweepAll returns the first error, which stops no other rule.
+func (g *Gateway) sweepAll() error {
+	all, first := g.store.Buckets(g.ctx)
+	for _, entry := range all {
+		c := g.lifecycleOf(entry)
+		for i := 0; c != nil && i < len(c.Rules); i++ {
+			// As root, a rule would remove files that the bucket's owner cannot.
+			s := &sweep{Gateway: g, entry: entry, set: c.Set, rule: &c.Rules[i], bucket: g.store.Bucket(&metapb.Scope{Actor: entry.Owner, Path: entry.Path, Folder: entry.Folder, Guest: true})}
+			if !s.rule.Enabled() {
+				continue
+			}
+			if err := cmp.Or(s.objects(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) {
+				first = cmp.Or(first, fmt.Errorf("bucket %s, rule %q: %w", entry.Name, s.rule.ID, err))
+			}
+		}
+	}
+	return first
+}
+
+var errRulesChanged = errors.New("the rules have changed")
+
+// sweep applies one rule once.
+type sweep struct {
+	*Gateway
+	entry   *metapb.Bucket
+	bucket  objects.Bucket
+	rule    *lifecycle.Rule
+	set     int64 // see lifecycle.Config
+	refused error // why the first object stays that should go
+}
+
+// before returns the second before which things are so many days old. The leader decides, behind its guard against wrong clocks.
+func (s *sweep) before(days int) (int64, error) {
+	return s.store.IdleBefore(s.ctx, time.Duration(days)*s.cfg.Day)
+}
+
+// due is before for the current objects. A date counts as the age of the rules, so that no jump of the clocks brings it nearer.
+func (s *sweep) due() (int64, error) {
+	if days := s.rule.Days(); days > 0 {
+		return s.before(days)
+	} else if s.rule.Date().IsZero() {
+		return math.MinInt64, nil
+	}
+	if before, err := s.store.IdleBefore(s.ctx, max(s.rule.Date().Sub(time.Unix(s.set, 0)), 0)); err != nil || s.set >= before {
+		return math.MinInt64, err
+	}
+	return s.before(0)
+}
+
+// checkRules ends a sweep whose rules a client has replaced.
+func (s *sweep) checkRules() error {
+	now, err := s.store.Named(s.ctx, s.entry.Name)
+	if err == nil && !bytes.Equal(now.GetSettings()[object.LifecycleSetting], s.entry.Settings[object.LifecycleSetting]) {
+		return errRulesChanged
+	}
+	return err
+}
+
+// concerns applies the filter. Tags that were set for earlier data remove nothing.
+func (s *sweep) concerns(k *metapb.ListedKey) bool {
+	return s.rule.Concerns(k.Key, int64(k.Size), sync.OnceValue(func() map[string]string {
+		o, err := s.bucket.Find(s.ctx, k.Key, false)
+		if err != nil || uint64(o.Attr.Ino) != k.Ino || strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) {
+			return nil
+		}
+		return decodePairs(o.Xattr(tagsXattr))
+	}))
+}
+
+func (s *sweep) objects() error {
+	if due, err := s.due(); err != nil || due == math.MinInt64 {
+		return err
+	}
+	return s.bucket.Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true}, func(keys []*metapb.ListedKey) error {
+		due, err := s.due() // the guard may stop deletions during a long sweep
+		if err != nil {
+			return err
+		}
+		var list []objects.Removal
+		for _, k := range keys {
+			if k.Since != 0 && k.Since < due && s.concerns(k) {
+				list = append(list, objects.Removal{Key: k.Key, If: object.Condition{Ino: dfs.Ino(k.Ino), Change: k.Change}})
+			}
+		}
+		return s.remove(list)
+	})
+}
+
+func (s *sweep) remove(list []objects.Removal) error {
+	if err := s.checkRules(); err != nil {
+		return err
+	}
+	for i, err := range s.bucket.Remove(s.ctx, list...) {
+		switch {
+		case err == nil:
+			s.metrics.expired.Inc()
+		case !rpc.IsVerdict(err):
+			return err
+		case !errors.Is(err, dfs.ENOENT) && !errors.Is(err, object.Unmet):
+			s.refused = cmp.Or(s.refused, fmt.Errorf("%q: %w", list[i].Key, err))
+		}
+	}
+	return nil
+}
+
+// uploads goes by the time of the record, which is the leader's. It leaves an upload that a request is completing.
+func (s *sweep) uploads() error {
+	abort, all := s.rule.AbortIncompleteMultipartUpload, s.allUploads(s.entry)
+	if abort == nil {
+		return nil
+	}
+	return s.each(all, objects.Query{Delimiter: "/"}, func(user *metapb.ListedKey) error {
+		due, err := s.before(abort.DaysAfterInitiation)
+		if err = cmp.Or(err, s.checkRules()); err != nil {
+			return err
+		}
+		return s.each(all, objects.Query{Prefix: user.Key + object.RecordPrefix + s.rule.KeyPrefix()}, func(record *metapb.ListedKey) error {
+			if u, ok := object.UploadOf(record.Key); ok && record.Mtime < due {
+				return removeUpload(s.ctx, all, u, record.Etag)
+			}
+			return nil
+		})
+	})
+}
