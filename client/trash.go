@@ -9,9 +9,11 @@ import (
 	"dfs/rpc"
 )
 
-// flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
+// flushForTrash writes back the file at a name that is about to go, if the trash or a bucket with versions may take the file.
 func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
-	if fs.Rules()&dfs.RuleTrash == 0 {
+	dir, _ := fs.leases.Attr(parent)
+	kept := dir.Flags&dfs.FlagAside != 0
+	if !kept && fs.Rules()&dfs.RuleTrash == 0 {
 		return nil
 	}
 	at := lease.NameIn{Parent: parent, Name: name}
@@ -26,12 +28,12 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 		in.mu.Unlock()
 	}
 	old := !absent && fs.trashes.NoteRemoval(at, attr, fs.link.LeaderTime().Unix())
-	if in == nil || !old && fs.Rules()&dfs.RuleTrashAll == 0 {
+	if in == nil || !kept && !old && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	if takes := fs.trashes.Takes(ctx, fs.changes, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
+	if takes := fs.trashes.Takes(ctx, fs.changes, parent); !kept && (takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old) {
 		return nil
 	}
 	seq, err := in.submit(ctx)

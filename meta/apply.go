@@ -136,8 +136,9 @@ func (tx *tx) run() (Reply, error) {
 		return rep, nil
 	}
 	if err == nil {
+		err = tx.markVacated()
 		rep.Orphaned, rep.Outdoes = tx.orphans, tx.outdoes
-		return rep, cmp.Or(tx.followDigests(), tx.flush())
+		return rep, cmp.Or(err, tx.followDigests(), tx.flush())
 	}
 	var verdict dfs.Errno
 	if !errors.As(err, &verdict) {

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 // areaStep numbers some of what an area contains, as the leader does it. It reports whether the area is done.
@@ -151,7 +152,7 @@ func TestSessionOfAnAreaSeesNothingElse(t *testing.T) {
 	if a, err := v.Resolve(dfs.Cred{}, "/../inner/../notes"); err != nil || a.Ino != notes {
 		t.Errorf("a path goes to %d, %v", a.Ino, err)
 	}
-	if list, err := v.SmallFiles(16, 30, false); err != nil || len(list) != 2 {
+	if list, err := query.SmallFiles(v, 16, 30, false); err != nil || len(list) != 2 {
 		t.Errorf("small files: %v, %v", list, err)
 	}
 

@@ -213,7 +213,7 @@ func (f folders) snap(area dfs.Ino, name, by string) Snapshot {
 
 func (f folders) wantHistory(want map[dfs.Ino]uint64) {
 	f.t.Helper()
-	if got, err := f.view().Histories(); err != nil || !maps.Equal(got, want) {
+	if got, err := query.Histories(f.view()); err != nil || !maps.Equal(got, want) {
 		f.t.Errorf("history %v, want %v: %v", got, want, err)
 	}
 	f.check()

@@ -78,7 +78,12 @@ func (o *SetXattr) setProtections(tx *tx) (Reply, error) {
 	in.Flags = in.Flags&^access.Protections | uint32(o.Value[0])
 	in.KeepFolder()
 	tx.change(in)
-	return tx.attr(in), tx.listProtected(in.Ino, o.Value[0] != 0)
+	return tx.attr(in), tx.listProtected(in.Ino, IsProtected(in))
+}
+
+// IsProtected reports whether no job may remove a tree with this inode.
+func IsProtected(in *row.Inode) bool {
+	return in.Flags&access.Protections != 0 || in.S3.Versions.Bucket == in.Ino
 }
 
 // listProtected adds an inode to ProtectedTable, or removes it.

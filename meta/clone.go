@@ -14,9 +14,10 @@ import (
 
 // Bounds of one ContinueClone.
 const (
-	cloneRows    = 1024 // that it writes, about
-	cloneFolders = 64   // unfinished inodes that it continues
-	cloneRowSize = 256  // bytes of xattrs that count as a row
+	cloneRows    = 1024    // that it writes, about
+	cloneFolders = 64      // unfinished inodes that it continues
+	smallBytes   = 1 << 20 // the extents of smaller files are read together
+	cloneRowSize = 256     // bytes of xattrs that count as a row
 )
 
 // copied is an inode of a clone that a command writes.
@@ -33,7 +34,8 @@ type cloner struct {
 	job    *TreeJob
 	volume *Volume // that the clone becomes; nil: none
 	old    View
-	left   int // rows
+	bucket dfs.Ino // with versions, in which the clone will be
+	left   int     // rows
 	copies []*copied
 	byIno  map[dfs.Ino]*copied
 	links  map[dfs.Ino]dfs.Ino // new rows of row.KindCloneLink
@@ -52,8 +54,12 @@ type clonedName struct {
 func (tx *tx) cloner(j *TreeJob) (*cloner, *row.Inode, error) {
 	old, top, err := SourceIn(j, tx.v, j.Snapshot)
 	volume, failure := tx.v.volumeOf(j)
-	err = cmp.Or(failure, err)
-	return &cloner{tx: tx, job: j, volume: volume, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
+	marked, rowErr := tx.v.InodeRow(j.Top)
+	if marked == nil && rowErr == nil { // the top is still to be made
+		marked, rowErr = tx.v.InodeRow(j.Folder)
+	}
+	err = cmp.Or(failure, rowErr, err)
+	return &cloner{bucket: cmp.Or(marked, &row.Inode{}).S3.Versions.Bucket, tx: tx, job: j, volume: volume, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
 }
 
 // BeginClone takes the numbers of a clone's inodes, and makes its top. The leader has checked the rights: see PlanClone.
@@ -228,6 +234,7 @@ func (c *cloner) create(from *row.Inode, parent dfs.Ino) (*copied, error) {
 	}
 	if in.IsDir() {
 		in.Nlink, in.Size, in.Parent = 2, 0, parent
+		in.S3.Versions.Bucket = c.bucket
 		if in.Flags = from.Flags & dfs.FlagOwnPolicy; in.Ino == j.Top && c.volume != nil {
 			c.tx.ownPolicy(in, true)
 		}

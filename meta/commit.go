@@ -180,6 +180,9 @@ func (tx *tx) commitFile(f *FileCommit, in *row.Inode, owner dfs.SessionID) erro
 		return tx.moveFile(f, in)
 	}
 	if len(f.Extents) > 0 || f.SizeMin > in.Size {
+		if err := tx.keepBytes(in, false); err != nil {
+			return err
+		}
 		in.NewBytes()
 	}
 	if err := tx.grows(in); err != nil {

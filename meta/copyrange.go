@@ -96,6 +96,9 @@ func (o *CopyRange) apply(tx *tx) (Reply, error) {
 	if c.bytes == 0 {
 		return tx.attr(c.to), nil
 	}
+	if err := tx.keepBytes(c.to, false); err != nil {
+		return Reply{}, err
+	}
 	if err := tx.cut(c.to, o.ToOff, o.ToOff+c.bytes); err != nil {
 		return Reply{}, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 // place is where a byte of a file is kept; the zero place is a hole.
@@ -121,9 +122,9 @@ func TestExtentsAreThoseOfEachByte(t *testing.T) {
 					}
 				}
 			}
-			small, err := b.view().SmallFiles(inos[0], inos[0]+files, true)
+			small, err := query.SmallFiles(b.view(), inos[0], inos[0]+files, true)
 			for _, f := range small {
-				list, more, lerr := b.view().Extents(f.Attr.Ino, 0, SmallExtents+1)
+				list, more, lerr := b.view().Extents(f.Attr.Ino, 0, query.SmallExtents+1)
 				if attr, aerr := b.view().GetAttr(f.Attr.Ino); more || lerr != nil || aerr != nil || attr != f.Attr || !slices.Equal(list, f.Extents) {
 					t.Fatalf("together with others file %d has %+v and %v, else %+v and %v", f.Attr.Ino, f.Attr, f.Extents, attr, list)
 				}

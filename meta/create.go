@@ -201,5 +201,5 @@ func inheritGroup(in, parent *row.Inode, cred *dfs.Cred) {
 // attr adds the inode to the reply, as it is when the operation ends.
 func (tx *tx) attr(in *row.Inode) Reply {
 	tx.settleWritten(in)
-	return Reply{Attr: new(tx.v.attrOf(in))}
+	return Reply{Attr: new(tx.v.AttrOf(in))}
 }

@@ -110,7 +110,7 @@ func (o *Splice) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	// A file without a name may have lost some extents to Reap.
-	if _, from, err := tx.v.Behind(o.Range.From); err != nil || from.Written != o.Written || from.Nlink == 0 {
+	if _, from, err := tx.v.Behind(o.Range.From); err != nil || from.Written != o.Written || from.Nlink == 0 && !from.IsOldVersion() {
 		return Reply{}, orVerdict(err, dfs.ESTALE)
 	}
 	joins := to.Expired

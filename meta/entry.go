@@ -29,7 +29,7 @@ const (
 	CrossedTable     = 22 // by area: a marker, while an older hard link crosses its border. 0: the level of the search for them
 	TrailTable       = 23 // by inode. The state writes it itself
 	MoveTable        = 24 // by the hash of folder and name: what mv is about to copy there. The state writes it itself
-	ProtectedTable   = 25 // by inode: a marker, while it is immutable or append-only. The state writes it itself
+	ProtectedTable   = 25 // by inode: a marker, while IsProtected. The state writes it itself
 	SpanTable        = 26 // by folder, wrapped: removals that restores from the trash have begun to undo
 
 	CutTable = 30 // by file: the truncation or hole that is between its steps

@@ -16,7 +16,6 @@ const (
 	OldVersions  = oldVersions
 	RangesMax    = rangesMax
 	ReapMost     = reapMost
-	SmallExtents = smallExtents
 	SweepMax     = sweepMax
 	UserJobsKept = userJobsKept
 )

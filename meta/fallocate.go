@@ -17,6 +17,16 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	end := o.Off + o.Len
+	changes := o.Mode&dfs.FallocKeepSize == 0 && end > in.Size
+	if holes && (isSettled(in) || in.S3.DigestRow) {
+		err = tx.v.eachRowIn(in, o.Off, end, func(dfs.Extent) bool { changes = true; return false })
+	}
+	if err == nil && changes {
+		err = tx.keepBytes(in, false)
+	}
+	if err != nil {
+		return Reply{}, err
+	}
 	var rep Reply
 	size, alloc := in.Size, in.Alloc
 	if holes {

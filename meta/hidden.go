@@ -95,7 +95,7 @@ func snapshotSymlink(s *Snapshot) *row.Inode {
 
 // shown returns the attributes of an inode of this view under the number ino.
 func (v View) shown(ino dfs.Ino, in *row.Inode) (a dfs.Attr, err error) {
-	a = v.attrOf(in)
+	a = v.AttrOf(in)
 	switch a.Ino = ino; {
 	case !ino.IsHidden():
 	case ino.InSnapshot():

@@ -58,20 +58,6 @@ func (v View) HistoryBytes(area dfs.Ino) (uint64, error) {
 	return readNumber(v, row.Key1(row.KindHistoryBytes, uint64(area)), "history")
 }
 
-// Histories is HistoryBytes for all areas that have some.
-func (v View) Histories() (map[dfs.Ino]uint64, error) {
-	all := map[dfs.Ino]uint64{}
-	if n, err := v.HistoryBytes(0); err != nil {
-		return nil, err
-	} else if n != 0 {
-		all[0] = n
-	}
-	return all, v.Rows.Scan(row.Key0(row.KindHistoryBytes), row.Key0(row.KindHistoryBytes+1), func(k, b []byte) (_ bool, err error) {
-		all[dfs.Ino(row.Number(k, 0))], err = row.DecodeNumber("history", b)
-		return true, err
-	})
-}
-
 // HistoryCounted reports whether HistoryBytes has all old extents. After the rise to level 9, Sweep first counts the earlier ones.
 func (v View) HistoryCounted() (bool, error) {
 	level, _, err := v.Level()

@@ -52,6 +52,9 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
+	if err := tx.keepNamed(in); err != nil {
+		return Reply{}, err
+	}
 	in.Nlink++
 	tx.change(in)
 	if err := tx.addName(b, o.Name, in); err != nil {

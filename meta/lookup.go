@@ -17,7 +17,7 @@ func (v View) Lookup(cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, erro
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	return v.attrOf(in), nil
+	return v.AttrOf(in), nil
 }
 
 func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*row.Inode, error) {

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 )
 
@@ -129,6 +130,16 @@ func (r *KeyReader) Object(w *Way) (*row.Inode, error) {
 	}
 	found, err := r.occupants(w.Dir, w.Key)
 	return found.object, err
+}
+
+// Versions returns the key at the end of a way, and its object. Both are nil unless it has versions.
+func (r *KeyReader) Versions(w *Way) (*versions.Key, *row.Inode, error) {
+	k, err := versions.At(r.V.Rows, w.Dir, w.Key)
+	if k == nil || w.Uploads {
+		return nil, nil, err
+	}
+	in, err := r.Object(w)
+	return k, in, err
 }
 
 // MayPublish fails as a Publish at the end of a way would.

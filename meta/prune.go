@@ -99,6 +99,9 @@ func (tx *tx) prune(j *TreeJob, e Entrance, inside map[dfs.Ino]bool) error {
 		}
 		inside[e.Folder] = true
 	}
+	if j.Kind == JobRemove && v.dir.S3.Versions.Bucket|v.in.S3.Versions.Bucket != 0 {
+		return dfs.EPERM
+	}
 	if v.in.IsDir() && v.in.Size > 0 {
 		return dfs.ENOTEMPTY
 	}

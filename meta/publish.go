@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 )
 
@@ -28,6 +29,7 @@ type Publish struct {
 	// Keeps is Attr.Written of the file Ino, if the key keeps that file. It gets only the digest and the xattrs.
 	// The command fails with ESTALE if the key has another file or other bytes.
 	Keeps uint64
+	Lock  object.Lock
 }
 
 // publishing is what a Publish replaces.
@@ -121,8 +123,15 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
+	var k *versions.Key
+	if !o.Uploads {
+		k, err = versions.At(tx.t, w.Dir, w.Key)
+	}
+	if err != nil || o.Lock != (object.Lock{}) && (k == nil || !k.Locks) {
+		return Reply{}, orVerdict(err, object.NoLocks)
+	}
 	if o.Keeps != 0 {
-		return o.relabel(tx, p.object)
+		return o.relabel(tx, k, p.object)
 	}
 	in, err := o.file(tx, w.Dir)
 	if err != nil {
@@ -159,17 +168,23 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	if part == "" && !o.Drafted && len(o.Extents) == 0 {
+	var older []*row.OldVersion // a folder cannot be one of several versions, or have a lock
+	if part == "" && k != nil {
+		if older, err = k.Newest(1); err != nil {
+			return Reply{}, err
+		}
+	}
+	if part == "" && !o.Drafted && len(o.Extents)+len(older) == 0 && o.Lock == (object.Lock{}) {
 		in, dir.S3.Implied, dir.S3.Kept = dir, false, dir.S3.Kept || !dir.S3.Implied
 	} else if err := o.name(tx, in, dir, part, &p); err != nil {
 		return Reply{}, err
 	}
 	in.NewBytes()
-	return o.label(tx, in)
+	return o.stamp(tx, k, in)
 }
 
 // relabel replaces what S3 has said of a file. The file keeps its owner, and mounts that have it open go on writing to it.
-func (o *Publish) relabel(tx *tx, in *row.Inode) (Reply, error) {
+func (o *Publish) relabel(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
 	if in == nil || !in.IsFile() || in.Ino != o.Ino || in.Written != o.Keeps {
 		return Reply{}, dfs.ESTALE
 	}
@@ -178,10 +193,10 @@ func (o *Publish) relabel(tx *tx, in *row.Inode) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	if err := tx.dropObjectXattrs(in); err != nil {
+	if err := cmp.Or(tx.keepVersion(in), tx.dropObjectXattrs(in)); err != nil {
 		return Reply{}, err
 	}
-	return o.label(tx, in)
+	return o.stamp(tx, k, in)
 }
 
 // label gives an inode the digest, the xattrs and the time of the command.
@@ -382,6 +397,7 @@ func (tx *tx) outdo(dir *row.Inode, e row.Dentry) error {
 	r := KeyReader{V: tx.v, Inode: tx.inode}
 	old, err := r.Named(dir, object.Escaped(e.Name))
 	if old != nil && old.IsFile() && old.Ino != e.Ino && tx.v.mayChange(old, access.Alters) == nil {
+		err = tx.keepVersion(old)
 		old.S3.Outdone, old.Dirty, tx.outdoes = true, true, &Entrance{Folder: dir.Ino, Name: e.Name}
 	}
 	if IsVerdict(err) { // the caller cannot see that file, which must not fail its own change
@@ -406,7 +422,7 @@ func (tx *tx) dropKeys(dir *row.Inode, list ...occupant) (err error) {
 		if err = tx.takeName(dir, o); err != nil {
 			return err
 		}
-		if dir.S3.Uploads || o.in.S3.Uploads {
+		if dir.S3.Uploads || o.in.S3.Uploads || o.in == tx.doomed {
 			err = tx.dropForGood(&TreeJob{}, o.in, dir, o.name)
 		} else {
 			err = tx.dropLink(o.in, dir, o.name)

@@ -71,7 +71,7 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 		if in == nil {
 			return Listing{}, fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
 		}
-		e.Attr = v.attrOf(in)
+		e.Attr = v.AttrOf(in)
 	}
 	return l, nil
 }

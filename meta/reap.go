@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta/row"
 )
 
@@ -84,7 +83,7 @@ func (tx *tx) reap(in *row.Inode, limit int) (n int, done bool, err error) {
 	if err := tx.recharge(in, row.Charge{}); err != nil {
 		return n, false, err
 	}
-	if in.Flags&access.Protections != 0 { // it has gone with its volume
+	if IsProtected(in) { // it has gone with its volume, or was an empty bucket
 		if err := tx.listProtected(in.Ino, false); err != nil {
 			return n, false, err
 		}

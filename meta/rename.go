@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // DepthMax bounds the walk from a folder to the root. Paths are shorter, but folders can be nested deeper than a
@@ -48,14 +49,20 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	} else if err != nil {
 		return Reply{}, err
 	}
-	move := r.replace
+	move, err := r.replace, r.leave(r.source, r.from, o.Name)
 	if o.Flags&dfs.RenameExchange != 0 {
-		move = r.exchange
+		move, err = r.exchange, cmp.Or(err, r.leave(r.target, r.to, o.NewName))
 	}
-	if err := move(); err != nil {
+	if err := cmp.Or(err, move()); err != nil {
 		return Reply{}, err
 	}
 	return tx.attr(r.source), nil
+}
+
+// leave keeps the version of S3 that a file is under its old name.
+func (r *renaming) leave(in, dir *row.Inode, name string) error {
+	_, err := r.tx.vacate(in, dir, name)
+	return cmp.Or(err, r.tx.keepNamed(in))
 }
 
 func (r *renaming) names() error {
@@ -212,11 +219,11 @@ func (r *renaming) allowed() error {
 	if !exchange && r.target != nil && r.target.IsDir() && r.target.Size > 0 {
 		return dfs.ENOTEMPTY
 	}
-	if err := cmp.Or(r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode)); err != nil {
+	if err := cmp.Or(versions.CheckEmpty(r.tx.t, r.target), mayMoveKeys(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode)); err != nil {
 		return err
 	}
 	if exchange {
-		if err := cmp.Or(r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
+		if err := cmp.Or(mayMoveKeys(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
 			return err
 		}
 	}

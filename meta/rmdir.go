@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/meta/versions"
+)
 
 func (o *Rmdir) apply(tx *tx) (Reply, error) {
 	switch o.Name {
@@ -20,6 +23,9 @@ func (o *Rmdir) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.ENOTDIR
 	case v.in.Size > 0:
 		return Reply{}, dfs.ENOTEMPTY
+	}
+	if err := versions.CheckEmpty(tx.t, v.in); err != nil {
+		return Reply{}, err
 	}
 	return Reply{}, tx.remove(v, -1)
 }

@@ -3,6 +3,7 @@ package meta
 import (
 	"dfs"
 	"dfs/meta/row"
+	"dfs/object"
 )
 
 // apply checks in the order of notify_change and setattr_prepare on Linux. A system call sets one thing at a time.
@@ -17,6 +18,14 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	}
 	if !o.changes() {
 		return tx.attr(in), nil
+	}
+	if o.Size != nil && *o.Size != in.Size {
+		err = tx.keepBytes(in, *o.Size == 0)
+	} else if o.Size != nil || o.Mtime != nil || o.MtimeNow {
+		err = tx.keepLabels(in, object.DigestXattr)
+	}
+	if err != nil {
+		return Reply{}, err
 	}
 	o.setOwner(in, &tx.c.Cred)
 	if o.Mode != nil || o.UID != nil || o.GID != nil {

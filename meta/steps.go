@@ -1,10 +1,12 @@
 package meta
 
 import (
+	"cmp"
 	"math"
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // All changes wait while the masters apply one command. So the leader divides a command that would replace many extents,
@@ -16,9 +18,6 @@ const StepMax = 256
 // stepExtents is how many extents a step of a truncation or a hole removes. The garbage collector can triple the time of a
 // step, and the longest of thousands must stay below 10 ms.
 const stepExtents = StepMax / 4
-
-// cutsMax is how many cuts Cuts returns at most.
-const cutsMax = 4096
 
 // Steps returns commands of the masters that remove the extents of a truncation or a hole. Then last takes the place of
 // c.Op, and finds none left. There are no steps if c removes few extents, or if the state would not carry it out.
@@ -91,7 +90,8 @@ func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
 		return nil, err
 	}
 	level, _, err := v.Level()
-	if err != nil {
+	kept, keyErr := versions.Of(v.Rows, in)
+	if err = cmp.Or(err, keyErr); err != nil || len(kept) > 0 && *o.Size == 0 { // its version must be whole
 		return nil, err
 	}
 	if sheds, err := v.sheds(in, *o.Size, level); sheds || err != nil {
@@ -164,33 +164,6 @@ func (v View) Shorten(o *CopyRange) error {
 		o.Len = list[len(list)-1].End() - o.ToOff
 	}
 	return err
-}
-
-// Cuts returns after how many bytes of its extents the parts of a Commit must end. Each part then removes at most StepMax
-// extents beside one for each that it adds. Only the client can send the parts, because the chunks are its own.
-func (v View) Cuts(o *Commit) (cuts []uint64, err error) {
-	bytes, removed := uint64(0), 0
-	for i := range o.Files {
-		in, err := v.InodeRow(o.Files[i].Ino)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range o.Files[i].Extents {
-			if in != nil && e.Off+1 < min(e.End(), in.Size) {
-				err = v.Rows.Scan(row.Key2(row.KindExtent, in.BodyOf(), e.Off+1), row.Key2(row.KindExtent, in.BodyOf(), e.End()), func(k, _ []byte) (bool, error) {
-					if removed++; removed > StepMax {
-						cuts, removed = append(cuts, bytes+row.Number(k, 1)-e.Off), 0
-					}
-					return len(cuts) < cutsMax, nil
-				})
-			}
-			if err != nil || len(cuts) == cutsMax {
-				return cuts, err
-			}
-			bytes += uint64(e.Len)
-		}
-	}
-	return cuts, nil
 }
 
 // StaleCommit returns a Commit that changes nothing, and gets Reply.StaleMap: no session has the chunk number 0.

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	. "dfs/meta"
+	"dfs/meta/query"
 )
 
 var stepsExtents = flag.Int("steps.extents", 20_000, "extents of the file that TestNoStepTouchesManyRows cuts")
@@ -122,7 +123,7 @@ func TestNoStepTouchesManyRows(t *testing.T) {
 				commit := func(e dfs.Extent) *Commit {
 					return &Commit{Files: []FileCommit{{Ino: sieve, Extents: []dfs.Extent{e}}}}
 				}
-				cuts, err := b.view().Cuts(commit(e))
+				cuts, err := query.Cuts(b.view(), commit(e))
 				if err != nil {
 					b.t.Fatalf("%v", err)
 				}

@@ -47,8 +47,10 @@ type tx struct {
 	inodes  []*row.Inode // read so far, in order
 	byIno   map[dfs.Ino]*row.Inode
 	chunks  map[dfs.ChunkID]*row.ChunkState
-	orphans []dfs.Ino         // inodes that lost their last link
-	outdoes *Entrance         // see Reply.Outdoes
+	orphans []dfs.Ino // inodes that lost their last link
+	outdoes *Entrance // see Reply.Outdoes
+	vacated []vacated
+	doomed  *row.Inode        // the current version that the command removes for good
 	growth  Growth            // what the command adds to quotas
 	history map[dfs.Ino]int64 // what it adds to the bytes of old extents, by area
 
@@ -144,12 +146,14 @@ func (tx *tx) changeDir(in *row.Inode, entries, dirs int) {
 // dropLink removes a name of an inode in a folder; a folder has only one. An inode without names goes to the trash, or
 // becomes an orphan, which the leader reaps when no session has it open.
 func (tx *tx) dropLink(in, dir *row.Inode, name string) error {
+	kept, err := tx.keepUnlinked(in, dir, name)
 	in.DropLink(tx.c.Time)
-	in.Dirty = true
-	if in.Nlink > 0 {
+	if in.Dirty = true; err != nil || in.Nlink > 0 {
+		return err
+	}
+	if in.LastIn = tx.memo.Newest(); kept {
 		return nil
 	}
-	in.LastIn = tx.memo.Newest()
 	if err := cmp.Or(tx.markHiding(in), tx.noteRemoval(in, dir, name)); err != nil {
 		return err
 	}

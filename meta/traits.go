@@ -6,6 +6,7 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta/row"
+	"dfs/object"
 )
 
 // Traits is what the leader must know of a command before it proposes it. A command without them does not compile.
@@ -336,7 +337,7 @@ func (o *Publish) traits(f *Footprint) Traits {
 	for _, x := range o.Xattrs {
 		n += 12 + len(x.Name) + len(x.Value)
 	}
-	return Traits{Level: ObjectLevel, Bytes: n}
+	return Traits{Level: max(ObjectLevel, levelIf(o.Lock != object.Lock{}, TrustLevel)), Bytes: n}
 }
 
 func (o *Unpublish) traits(f *Footprint) Traits {
@@ -345,8 +346,20 @@ func (o *Unpublish) traits(f *Footprint) Traits {
 		f.victim(e.Folder, e.Name)
 		n += 32 + len(e.Name)
 	}
+	if f.spot(&o.Spot); o.Next != 0 {
+		f.inode(o.Next, true)
+	}
+	return Traits{Level: max(ObjectLevel, levelIf(o.If.Ino != 0 || o.Pick.Version != 0, TrustLevel)), Bytes: n}
+}
+
+func (o *Amend) traits(f *Footprint) Traits {
 	f.spot(&o.Spot)
-	return Traits{Level: max(ObjectLevel, levelIf(o.If.Ino != 0, TrustLevel)), Bytes: n}
+	return Traits{Level: TrustLevel, Bytes: 64 + len(o.Key)}
+}
+
+func (o *PutVersioning) traits(f *Footprint) Traits {
+	f.inode(o.Bucket, false)
+	return Traits{Level: TrustLevel, Bytes: (&Prune{Entries: o.Entries}).traits(f).Bytes}
 }
 
 func (*Draft) traits(*Footprint) Traits { return Traits{Level: ObjectLevel} }

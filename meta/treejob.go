@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"dfs"
@@ -77,6 +78,9 @@ type StartTreeJob struct {
 	Path   string
 }
 
+// ErrVersions refuses a removal in a bucket with versions.
+var ErrVersions = fmt.Errorf("the bucket keeps versions: %w", dfs.EPERM)
+
 // Check refuses what can be seen without a walk through the tree. It returns the inode to clone or to remove.
 func (o *StartTreeJob) Check(v View, cred dfs.Cred) (dfs.Ino, error) {
 	v = v.Within(o.Within)
@@ -99,6 +103,9 @@ func (o *StartTreeJob) Check(v View, cred dfs.Cred) (dfs.Ino, error) {
 	}
 	if err != nil || o.Source != 0 && o.Source != in.Ino {
 		return 0, orVerdict(err, dfs.ESTALE)
+	}
+	if dir.S3.Versions.Bucket|in.S3.Versions.Bucket != 0 { // a tree without a name has no keys to keep versions under
+		return 0, ErrVersions
 	}
 	if err = v.mayRemove(&cred, dir, in); err == nil && in.IsDir() && in.Size > 0 {
 		err = v.May(in, &cred, MayRead|MayWrite|MayExec)
@@ -267,7 +274,7 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 	if err != nil {
 		return err
 	}
-	if area, err := tx.v.outer(top); err != nil || area != dir.Area && !o.Shelter {
+	if area, err := tx.v.outer(top); err != nil || area != dir.Area && !o.Shelter || whole && top.IsDir() && top.S3.Versions.Bucket != dir.S3.Versions.Bucket {
 		return orVerdict(err, dfs.EXDEV)
 	}
 	name := o.Name

@@ -10,29 +10,59 @@ import (
 )
 
 // Unpublish removes a key, and the implied folders that have no other one. It fails with ENOENT if there is no such key.
+// With versions it adds a delete marker, or removes the version of Pick. Reply.Copied has that id, as after a Publish.
 type Unpublish struct {
 	Spot
 	If     object.Condition
 	Bucket dfs.Ino    // this folder stays
 	Above  []Entrance // the names of Folder and of folders above it, which the leader has locked
+
+	Pick  object.Pick
+	Next  dfs.Ino // the old version that becomes the file, which the leader has locked too
+	Umask uint32  // for its folders
 }
 
 func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	r, w, err := tx.reach(o.Spot)
-	if err != nil || o.Deep() {
+	if err != nil {
+		return Reply{}, err
+	}
+	k, current, err := r.Versions(&w)
+	switch {
+	case err != nil, k == nil && o.Pick.Version > object.NullVersion:
 		return Reply{}, orVerdict(err, dfs.ENOENT)
+	case k != nil && w.Folder != o.Folder:
+		return Reply{}, object.Moved
+	case k != nil && o.Pick.Version != 0:
+		return o.removeVersion(tx, r, &w, k, current)
+	case k == nil, object.IsFolder(k.Text) && (current == nil || current.IsDir()):
+		return Reply{}, o.removeKey(tx, r, &w)
+	case current != nil, o.If != object.Condition{}:
+		err = o.removeKey(tx, r, &w)
+	default:
+		err = r.May(w.Dir, MayWrite|MayExec)
+	}
+	if tx.vacated = nil; err != nil {
+		return Reply{}, err
+	}
+	return tx.addMarker(k)
+}
+
+func (o *Unpublish) removeKey(tx *tx, r *KeyReader, w *Way) error {
+	if o.Deep() {
+		return dfs.ENOENT
 	}
 	dir := w.Dir
 	found, err := r.occupants(dir, o.Key)
 	if err != nil || found.object == nil && (len(found.files) == 0 || o.If != object.Condition{}) { // an outdone file goes too
-		return Reply{}, orVerdict(err, dfs.ENOENT)
+		return orVerdict(err, dfs.ENOENT)
 	}
 	if err := cmp.Or(r.May(dir, MayWrite|MayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
-		return Reply{}, err
+		return err
 	}
 	parents, err := o.emptied(tx, r, dir, &found)
 	if err != nil {
-		return Reply{}, err
+		return err
 	}
 
 	if err = tx.dropKeys(dir, found.files...); o.Key == "" {
@@ -44,7 +74,7 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	if dir.Size == 0 && !o.Uploads && tx.memo.level >= TrustLevel { // else the removal would make a key appear
 		dir.S3.Spent, dir.Dirty = true, true
 	}
-	return Reply{}, err
+	return err
 }
 
 // emptied returns the parents of the folders that go with the key, the deepest first. A folder with settings of its
@@ -89,7 +119,7 @@ func (o *Unpublish) emptied(tx *tx, r *KeyReader, dir *row.Inode, found *occupan
 func (tx *tx) hasSettings(dir, parent *row.Inode) (bool, error) {
 	_, trash := tx.memo.trashRules[dir.Ino]
 	switch {
-	case dir.Area == dir.Ino, !dir.S3.Uploads && (trash || dir.Layout != parent.Layout):
+	case dir.Area == dir.Ino, dir.S3.Versions.Bucket == dir.Ino, !dir.S3.Uploads && (trash || dir.Layout != parent.Layout):
 		return true, nil
 	case !dir.S3.Kept && (dir.S3.Implied || dir.S3.Digest.ETag != ""):
 		return false, nil

@@ -91,7 +91,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if isACL {
 		err = o.setACL(tx, in, list)
 	} else {
-		err = cmp.Or(tx.putXattr(in, o.Name, o.Value), tx.setMark(in, o.Name, string(o.Value)))
+		err = cmp.Or(tx.keepLabels(in, o.Name), tx.putXattr(in, o.Name, o.Value), tx.setMark(in, o.Name, string(o.Value)))
 	}
 	if err != nil {
 		return Reply{}, err
@@ -151,7 +151,10 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	case marked && o.Name == object.LongXattr: // the order indexes of its folders have that part
 		return Reply{}, dfs.EPERM
 	}
-	if err := tx.setMark(in, o.Name, ""); err != nil {
+	if o.Name != editedXattr { // setMark may still refuse that one
+		err = tx.keepLabels(in, o.Name)
+	}
+	if err := cmp.Or(err, tx.setMark(in, o.Name, "")); err != nil {
 		return Reply{}, err
 	} else if old {
 		in.XattrBytes -= uint32(len(o.Name)) + 1

@@ -48,6 +48,9 @@ const (
 	Stays    = dfs.EBUSY   // the key is a folder whose settings would be lost
 	Moved    = dfs.EAGAIN  // the folders have changed since the leader looked: send the change again
 	Foreign  = dfs.EXDEV   // the bytes belong to another area or policy than their new place
+	Locked   = dfs.ENOLCK  // a retention or a legal hold keeps the version
+	NoLocks  = dfs.ENODEV  // the versioning of the bucket does not allow this
+	Nested   = dfs.ELOOP   // a bucket above or below has versions
 	Waits    = dfs.EDEADLK // some change of a shared request has to wait: send this one alone
 )
 
@@ -108,6 +111,7 @@ type Condition struct {
 	// Ino and Change name one state of one inode. Even a write of the same bytes, or a new tag, ends that.
 	Ino    dfs.Ino
 	Change uint64
+	Rank   uint32 // of a version: the key has at least so many newer ones
 }
 
 // Check fails with Unmet, or with ENOENT if the condition needs an object. a is nil if there is none.

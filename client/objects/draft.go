@@ -43,14 +43,14 @@ func (b Bucket) Draft(ctx context.Context, t *Target) (*Draft, error) {
 	if d.release, err = s.link.Hold(ctx, d.ino); err != nil {
 		return nil, err
 	}
-	attr, err := s.changeOne(ctx, session, &metapb.ObjectChange{
+	made, err := s.changeOne(ctx, session, &metapb.ObjectChange{
 		Kind: metapb.ObjectChange_DRAFT, Scope: b.scope, Key: []byte(t.Key), Ino: uint64(d.ino), Layout: uint32(cmp.Or(t.Layout, place.Layout)), Size: uint64(t.Size), Joins: t.Joins,
 	})
 	if err != nil {
 		d.release()
 		return nil, err
 	}
-	d.sender = s.newSender(Place{Layout: dfs.Layout(attr.Layout), Area: dfs.Ino(attr.Area)}, session, &metapb.ObjectChange{Kind: metapb.ObjectChange_FILL, Ino: uint64(d.ino)})
+	d.sender = s.newSender(Place{Layout: made.Attr.Layout, Area: made.Attr.Area}, session, &metapb.ObjectChange{Kind: metapb.ObjectChange_FILL, Ino: uint64(d.ino)})
 	return d, nil
 }
 
@@ -158,7 +158,7 @@ func (d *Draft) publishCopy(ctx context.Context, digest object.Digest) (*Object,
 func (d *Draft) publish(ctx context.Context, digest object.Digest) (*Object, error) {
 	change := d.bucket.publishing(d.target, digest)
 	change.Ino, change.Drafted = uint64(d.ino), true
-	return d.bucket.store.publish(ctx, d.sender.session, change)
+	return d.bucket.store.changeOne(ctx, d.sender.session, change)
 }
 
 // Join makes an object of the bytes of files. It copies them only if they have another area or policy.

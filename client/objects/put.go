@@ -26,12 +26,13 @@ type Target struct {
 	Part   dfs.Ino    // the change fails with ESTALE once this part is removed; 0: none
 
 	Rights *metapb.OldRights // of a copy from a snapshot
+	Lock   *metapb.ObjectLock
 }
 
 func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 	return &metapb.ObjectChange{
 		Kind: metapb.ObjectChange_PUBLISH, Scope: b.scope, Key: []byte(t.Key), Condition: conditionToProto(t.If), Etag: d.ETag, Checksum: d.Checksum, Xattrs: rpc.XattrsToProto(t.Xattrs),
-		Part: uint64(t.Part), Rights: t.Rights,
+		Part: uint64(t.Part), Rights: t.Rights, Lock: t.Lock,
 	}
 }
 
@@ -71,16 +72,15 @@ func (b Bucket) putDraft(ctx context.Context, t *Target, body io.Reader, digest 
 func (b Bucket) Relabel(ctx context.Context, t *Target, digest object.Digest, file *Object) (*Object, error) {
 	change := b.publishing(t, digest)
 	change.Ino, change.Written = uint64(file.Attr.Ino), file.Attr.Written
-	return b.store.publish(ctx, b.store.link.Session(), change)
+	return b.store.changeOne(ctx, b.store.link.Session(), change)
 }
 
-// publish sends a PUBLISH that brings no bytes.
-func (s *Store) publish(ctx context.Context, session dfs.SessionID, change *metapb.ObjectChange) (*Object, error) {
-	attr, err := s.changeOne(ctx, session, change)
-	if err != nil {
-		return nil, err
+// objectOf returns the file that a change has made, or nil.
+func objectOf(change *metapb.ObjectChange, r *metapb.MutationReply) *Object {
+	if r.Attr == nil {
+		return nil
 	}
-	return &Object{Attr: rpc.AttrFromProto(attr), Digest: object.Digest{ETag: change.Etag, Checksum: change.Checksum}}, nil
+	return &Object{Attr: rpc.AttrFromProto(r.Attr), Digest: object.Digest{ETag: change.Etag, Checksum: change.Checksum}, Version: object.VersionID(r.Copied)}
 }
 
 // newBlock returns memory for so many bytes. large says that the caller has taken it from the stock.
@@ -127,9 +127,9 @@ func (b Bucket) putBlock(ctx context.Context, t *Target, buf *appender.Buffer, d
 		place.Layout = cmp.Or(t.Layout, place.Layout)
 		change := b.publishing(t, d)
 		change.Layout, change.Area = uint32(place.Layout), uint64(place.Area)
-		attr, err := s.publishBlock(ctx, place, change, buf)
+		o, err := s.publishBlock(ctx, place, change, buf)
 		if err == nil {
-			return &Object{Attr: rpc.AttrFromProto(attr), Digest: d}, nil
+			return o, nil
 		}
 		if try == movedTries || !errors.Is(err, object.Moved) && !errors.Is(err, object.Foreign) {
 			return nil, err
@@ -137,7 +137,7 @@ func (b Bucket) putBlock(ctx context.Context, t *Target, buf *appender.Buffer, d
 	}
 }
 
-func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.ObjectChange, buf *appender.Buffer) (*metapb.Attr, error) {
+func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.ObjectChange, buf *appender.Buffer) (*Object, error) {
 	if len(buf.Bytes) == 0 {
 		session := s.link.Session()
 		ino, err := s.link.NewIno(ctx, session)
@@ -161,10 +161,10 @@ func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.Ob
 	return w.result()
 }
 
-func (s *Store) changeOne(ctx context.Context, session dfs.SessionID, change *metapb.ObjectChange) (*metapb.Attr, error) {
+func (s *Store) changeOne(ctx context.Context, session dfs.SessionID, change *metapb.ObjectChange) (*Object, error) {
 	replies, err := s.change(ctx, session, change)
 	if err != nil {
 		return nil, err
 	}
-	return replies[0].Attr, rpc.Errno(replies[0].Errno)
+	return objectOf(change, replies[0]), rpc.Errno(replies[0].Errno)
 }

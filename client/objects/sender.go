@@ -25,7 +25,7 @@ type sender struct {
 
 	mu   sync.Mutex
 	err  error
-	attr *metapb.Attr // of the published file
+	made *Object
 }
 
 var errAbandoned = errors.New("the request has ended")
@@ -71,18 +71,18 @@ func (w *sender) wait(ctx context.Context, seq uint64) error {
 	}
 }
 
-func (w *sender) result() (*metapb.Attr, error) {
+func (w *sender) result() (*Object, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.attr, w.err
+	return w.made, w.err
 }
 
 // end keeps the first result.
-func (w *sender) end(attr *metapb.Attr, err error) {
+func (w *sender) end(made *Object, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.attr == nil && w.err == nil {
-		w.attr, w.err = attr, err
+	if w.made == nil && w.err == nil {
+		w.made, w.err = made, err
 	}
 }
 
@@ -117,7 +117,7 @@ func (s *Store) commit(ctx context.Context, b *appender.Batch, chunks *metapb.Co
 		}
 		for i, r := range replies {
 			if res.Stale = res.Stale || r.StaleMap; i > 0 {
-				senders[i-1].end(r.Attr, rpc.Errno(r.Errno))
+				senders[i-1].end(objectOf(senders[i-1].change, r), rpc.Errno(r.Errno))
 			}
 		}
 		if senders = senders[n:]; replies[0].Errno != 0 {
@@ -142,7 +142,7 @@ func (s *Store) waiting(ctx context.Context, b *appender.Batch) (senders []*send
 		} else if w.session != b.Session {
 			w.end(nil, appender.ErrExpired)
 		}
-		if attr, err := w.result(); attr == nil && err == nil {
+		if made, err := w.result(); made == nil && err == nil {
 			w.change.Extents, senders = rpc.ExtentsToProto(f.Extents), append(senders, w)
 		}
 	}

@@ -124,6 +124,10 @@ type Object struct {
 
 	Rights *metapb.OldRights // in a snapshot, after CopiedTo
 
+	Version object.VersionID // 0: the bucket has no versions
+	Old     bool             // it is not the current one
+	Lock    *metapb.ObjectLock
+
 	extents []dfs.Extent
 	known   uint64 // extents has all up to this offset
 }
@@ -160,12 +164,28 @@ func (b Bucket) find(ctx context.Context, req *metapb.FindObjectRequest) (reply 
 
 // Find returns an object that the user may read. With bytes, a small one can be read without a further request.
 func (b Bucket) Find(ctx context.Context, key string, bytes bool) (*Object, error) {
-	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte(key), Extents: bytes, CopyTo: b.copyTo})
-	if err != nil {
+	return b.FindVersion(ctx, key, 0, bytes)
+}
+
+// Marker is the ENOENT for a version that is a delete marker.
+type Marker struct{ Version object.VersionID }
+
+func (m Marker) Error() string { return "the version " + m.Version.String() + " is a delete marker" }
+func (Marker) Unwrap() error   { return dfs.ENOENT }
+
+// FindVersion is Find for any version.
+func (b Bucket) FindVersion(ctx context.Context, key string, id object.VersionID, bytes bool) (*Object, error) {
+	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte(key), Extents: bytes, CopyTo: b.copyTo, Version: uint64(id)})
+	switch {
+	case reply.GetMarker():
+		return nil, Marker{object.VersionID(reply.Version)}
+	case err != nil:
 		return nil, err
+	case id > object.NullVersion && reply.Version == 0: // an older leader has overlooked it
+		return nil, dfs.ENOENT
 	}
 	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, Rights: reply.Rights}
-	if bytes {
+	if o.Version, o.Old, o.Lock = object.VersionID(reply.Version), reply.Old, reply.Lock; bytes {
 		o.setExtents(reply.Extents, reply.More)
 	}
 	return o, nil
@@ -193,6 +213,8 @@ type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
 	Ages                     bool // with what lifecycle rules need
+	Versions                 bool
+	AfterVersion             object.VersionID
 }
 
 // List returns a page of keys.
@@ -200,7 +222,7 @@ func (b Bucket) List(ctx context.Context, q Query) (reply *metapb.ListKeysReply,
 	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
 		reply, err = c.ListKeys(ctx, &metapb.ListKeysRequest{
 			Session: session, Scope: b.scope, Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), After: []byte(q.After), Limit: uint32(q.Limit),
-			Ages: q.Ages,
+			Ages: q.Ages, Versions: q.Versions, AfterVersion: uint64(q.AfterVersion),
 		})
 		return err
 	})
@@ -215,7 +237,7 @@ func (b Bucket) Pages(ctx context.Context, q Query, fn func([]*metapb.ListedKey)
 		if err == nil {
 			err = fn(page.Keys)
 		}
-		if q.After = page.GetNext(); err != nil || q.After == "" {
+		if q.After, q.AfterVersion = page.GetNext(), object.VersionID(page.GetNextVersion()); err != nil || q.After == "" {
 			return err
 		}
 	}
@@ -225,7 +247,7 @@ func conditionToProto(c object.Condition) *metapb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change}
+	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank}
 }
 
 // change sends changes, and again those whose folders have moved.
@@ -247,6 +269,9 @@ func (s *Store) change(ctx context.Context, session dfs.SessionID, changes ...*m
 type Removal struct {
 	Key string
 	If  object.Condition
+
+	Version object.VersionID // to remove for good; 0: none
+	Bypass  bool             // see object.Pick
 }
 
 // removalBytes bounds a request with removals. Each folder of a key counts, because the command may name them all.
@@ -254,7 +279,13 @@ const removalBytes = 256 << 10
 
 // Remove removes keys, and returns the result of each. ENOENT: there was no such key.
 func (b Bucket) Remove(ctx context.Context, list ...Removal) []error {
-	s, errs := b.store, make([]error, 0, len(list))
+	_, errs := b.RemoveVersions(ctx, list...)
+	return errs
+}
+
+// RemoveVersions is Remove, and also returns the versions that it has removed or added, with object.MarkerBit.
+func (b Bucket) RemoveVersions(ctx context.Context, list ...Removal) ([]object.VersionID, []error) {
+	s, ids, errs := b.store, make([]object.VersionID, len(list)), make([]error, 0, len(list))
 	if len(list) > 1 { // a session has a bounded number of changes under way
 		s.removing <- struct{}{}
 		defer func() { <-s.removing }()
@@ -264,6 +295,9 @@ func (b Bucket) Remove(ctx context.Context, list ...Removal) []error {
 		var changes []*metapb.ObjectChange
 		for rest, bytes := list[len(errs):], 0; len(rest) > 0 && bytes < removalBytes; rest = rest[1:] {
 			c := &metapb.ObjectChange{Kind: metapb.ObjectChange_UNPUBLISH, Scope: b.scope, Key: []byte(rest[0].Key), Condition: conditionToProto(rest[0].If)}
+			if c.Version, c.Bypass = uint64(rest[0].Version), rest[0].Bypass; rest[0].Version > object.NullVersion {
+				c.Kind = metapb.ObjectChange_REMOVE_VERSION
+			}
 			changes, bytes = append(changes, c), bytes+1024+proto.Size(c)+32*strings.Count(rest[0].Key, "/")
 		}
 		var replies []*metapb.MutationReply
@@ -272,9 +306,26 @@ func (b Bucket) Remove(ctx context.Context, list ...Removal) []error {
 		}
 		for i := range changes {
 			if errs = append(errs, failure); failure == nil {
-				errs[len(errs)-1] = rpc.Errno(replies[i].Errno)
+				ids[len(errs)-1], errs[len(errs)-1] = object.VersionID(replies[i].Copied), rpc.Errno(replies[i].Errno)
 			}
 		}
 	}
-	return errs
+	return ids, errs
+}
+
+// SetVersioning changes how the bucket keeps versions: see meta.PutVersioning.
+func (b Bucket) SetVersioning(ctx context.Context, v *metapb.Versioning) error {
+	var reply *metapb.PutBucketReply
+	err := b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
+		reply, err = c.SetVersioning(ctx, &metapb.SetVersioningRequest{Session: session, Scope: b.scope, Versioning: v})
+		return err
+	})
+	return cmp.Or(err, rpc.Errno(reply.GetErrno()))
+}
+
+// Amend changes the lock of a version. The change has the fields of meta.Amend that say how.
+func (b Bucket) Amend(ctx context.Context, key string, id object.VersionID, change *metapb.ObjectChange) error {
+	change.Kind, change.Scope, change.Key, change.Version = metapb.ObjectChange_AMEND, b.scope, []byte(key), uint64(id)
+	_, err := b.store.changeOne(ctx, b.store.link.Session(), change)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 )
 
 // End takes the border of a folder away, unless something needs it. It reports false while that is under way.
@@ -46,7 +47,7 @@ func (k *Keeper) emptyArea(folder dfs.Ino) error {
 	for from := dfs.Ino(0); ; {
 		var found []dfs.Ino
 		err := k.node.Frozen(func(v meta.View) (err error) {
-			found, err = v.LeftIn(folder, from, areaLook, k.ctx.Err)
+			found, err = query.LeftIn(v, folder, from, areaLook, k.ctx.Err)
 			return err
 		})
 		if err != nil {

@@ -40,6 +40,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	var copies purge.Copies
 	var notes []string
 	var refusal error
+	var versioned bool
 	var place meta.Target
 	var snapshots []meta.Snapshot
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
@@ -49,6 +50,9 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 		var buckets []dfs.Ino
 		if err == nil {
 			buckets, err = bucketFolders(v)
+		}
+		if err == nil {
+			versioned, err = purge.HasVersions(v, place, buckets, req.Recursive)
 		}
 		if err == nil {
 			copies, err = purge.Find(v, place, snapshots, buckets, req.Recursive, ctx.Err)
@@ -96,6 +100,8 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	case err != nil, req.DryRun && len(copies.Inodes) > 0: // what was found is purged all the same
 	case late != "":
 		err = errLate(late)
+	case versioned:
+		err = status.Error(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but its bucket keeps versions: delete them by their ids with an S3 client")
 	case len(copies.Earlier) > 0:
 		err = status.Errorf(codes.FailedPrecondition, "no version is left at this path, but %s", earlierText(copies.Earlier))
 	}

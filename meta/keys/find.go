@@ -20,22 +20,30 @@ type Object struct {
 	Extents []dfs.Extent // the first ones
 	More    bool
 	Closed  bool // its mode keeps others out, or that of a folder from the bucket down
+
+	Version object.VersionID // with ENOENT: that of a delete marker
+	Lock    object.Lock
+	Old     bool
 }
 
 // Find returns an object that the user may read, with at most so many extents.
-func (k *Bucket) Find(key string, extents int) (o Object, err error) {
+func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Object, err error) {
 	w, err := k.Way(key)
-	if err != nil || w.Deep() {
-		return o, orVerdict(err, dfs.ENOENT)
+	if err != nil {
+		return o, err
 	}
-	in, err := k.Object(&w.Way)
-	if err != nil || in == nil {
+	p, lostGate, err := k.Pick(&w, version)
+	in := p.In
+	if o.Version, o.Old = p.ID, p.Old != nil; err != nil || in == nil {
 		return o, orVerdict(err, dfs.ENOENT)
 	}
 	if err := k.V.May(in, k.Cred, meta.MayRead); err != nil {
 		return o, err
 	}
-	o.Closed = !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })
+	if o.Version != 0 {
+		o.Lock = in.S3.Versions.Lock
+	}
+	o.Closed = lostGate || !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })
 	if o.Digest, err = k.Digest(in); err != nil {
 		return o, err
 	}

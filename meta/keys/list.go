@@ -16,6 +16,8 @@ type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
 	Sort                     bool // read all names of a large folder without an order index
+
+	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After
 }
 
 // Listed is an object, or a common prefix.
@@ -24,7 +26,9 @@ type Listed struct {
 	Ino           dfs.Ino // 0: a common prefix
 	Size, Written uint64
 	Mtime         int64
-	Since         int64 // see object.Since
+	Since         int64            // see object.Since
+	Version       object.VersionID // without Ino: a delete marker
+	Old           bool             // the key has a newer version
 	Change        uint64
 	UID           uint32
 	object.Digest // with an ETag, once it is described
@@ -32,9 +36,10 @@ type Listed struct {
 
 // Page is a part of a bucket.
 type Page struct {
-	Keys      []Listed
-	Next      string  // the next page begins after this; empty: there is none
-	Unordered dfs.Ino // this folder needs an order index first, and the page is void
+	Keys        []Listed
+	Next        string // the next page begins after this; empty: there is none
+	NextVersion object.VersionID
+	Unordered   dfs.Ino // this folder needs an order index first, and the page is void
 }
 
 // listedMax bounds the entries that one page looks at. Closed folders and those with symlinks have no keys.
@@ -54,7 +59,9 @@ type lister struct {
 // list. Describe must follow.
 func (k *Bucket) List(q Query) (Page, error) {
 	l := &lister{Bucket: k, q: q, from: q.Prefix}
-	if q.After != "" {
+	if q.AfterVersion != 0 && l.common(q.After) == "" {
+		l.from = max(l.from, q.After)
+	} else if q.After != "" {
 		l.pass(q.After)
 	}
 	w, err := k.Way(q.Prefix)
@@ -143,7 +150,7 @@ func (l *lister) child(key string, c row.Child) error {
 	case len(key) > most, !folder && key == "":
 		l.skip(key)
 	case common != "" && folder:
-		has, err := l.hasKeys(c.Ino)
+		has, err := l.hasKeys(c.Ino, object.KeyMax/2)
 		if has {
 			l.add(common, 0)
 		}
@@ -177,15 +184,15 @@ func (l *lister) child(key string, c row.Child) error {
 }
 
 // hasKeys reports false for a tree of which S3 has removed each key. Its folders stay for mounts.
-func (l *lister) hasKeys(folder dfs.Ino) (has bool, err error) {
+func (l *lister) hasKeys(folder dfs.Ino, depthMax int) (has bool, err error) {
 	dir, err := l.V.InodeRow(folder)
-	if err != nil || dir == nil || meta.IsKey(dir) || dir.Size+2 > uint64(dir.Nlink) {
+	if err != nil || dir == nil || depthMax == 0 || meta.IsKey(dir) || dir.Size+2 > uint64(dir.Nlink) {
 		return true, meta.FailureOf(err)
 	}
 	err = l.V.Rows.Scan(row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder)), func(_, b []byte) (bool, error) {
 		list, err := row.DecodeDentries(b)
 		for i := 0; i < len(list) && !has && err == nil; i++ {
-			has, err = l.hasKeys(list[i].Ino)
+			has, err = l.hasKeys(list[i].Ino, depthMax-1)
 		}
 		return !has, err
 	})
@@ -210,8 +217,11 @@ func (k *Bucket) Describe(keys []Listed) error {
 			objects = append(objects, &keys[i])
 		}
 	}
-	return meta.EachOf(k.V.Rows.Scan, row.KindInode, objects, func(x *Listed) uint64 { return uint64(x.Ino) }, func(same []*Listed, _, row []byte) (bool, error) {
-		in, err := k.V.Named(same[0].Ino, row)
+	return meta.EachOf(k.V.Rows.Scan, row.KindInode, objects, func(x *Listed) uint64 { return uint64(x.Ino) }, func(same []*Listed, _, stored []byte) (bool, error) {
+		in, err := k.V.Named(same[0].Ino, stored)
+		if in == nil && err == nil && same[0].Version != 0 { // an old version has no name
+			in, err = row.DecodeInode(same[0].Ino, stored)
+		}
 		if in == nil {
 			return true, err
 		}
@@ -226,7 +236,9 @@ func (k *Bucket) Describe(keys []Listed) error {
 		}
 		for _, x := range same {
 			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, in.Mtime.Sec, in.UID
-			x.Since, x.Change = object.Since(&in.Attr, digest), in.Change
+			if x.Change = in.Change; !x.Old {
+				x.Since, x.Version = object.Since(&in.Attr, digest), k.idOf(in)
+			}
 			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum
 		}
 		return true, nil

@@ -38,6 +38,8 @@ type batch struct {
 	staying  map[string]bool // the paths of buckets and access keys, likewise
 	late     bool            // sharedPatience is over
 	ends     []func()        // undo what is locked and reserved
+
+	versioned map[*metapb.ObjectChange]bool // its own bucket has versions, and not just one around it
 }
 
 // ChangeObjects carries out a gateway's changes.
@@ -54,7 +56,11 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 		return nil, l.group.Failure(err)
 	}
 	b := &batch{Leader: l, req: req, scopes: make([]*keys.Scope, len(req.Changes)), commands: make([]meta.Command, len(req.Changes))}
+	b.versioned = map[*metapb.ObjectChange]bool{}
 	for i, c := range req.Changes {
+		if c.Kind == metapb.ObjectChange_REMOVE_VERSION {
+			c.Kind = metapb.ObjectChange_UNPUBLISH
+		}
 		if b.scopes[i], err = l.scope(req.Session, c.Scope); err != nil {
 			return nil, err
 		}
@@ -228,9 +234,16 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 	if err != nil {
 		return nil, k.Seen, err
 	}
+	if k.Rule() != nil {
+		b.versioned[c] = true
+	}
 	w, err := k.Way(string(c.Key))
 	switch {
 	case err != nil:
+	case k.Rule() != nil && w.Dir.S3.Versions.Bucket != k.Folder && c.Kind == metapb.ObjectChange_PUBLISH: // such as a renamed folder of uploads
+		err = object.InTheWay
+	case k.Rule() == nil && (c.Lock != nil || c.Kind == metapb.ObjectChange_AMEND):
+		err = object.NoLocks
 	case scope.Uploads && c.Kind != metapb.ObjectChange_UNPUBLISH && !w.IsPrivateTo(scope.Cred.UID):
 		err = object.InTheWay
 	case c.Kind == metapb.ObjectChange_DRAFT:
@@ -238,16 +251,24 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 	case c.Kind == metapb.ObjectChange_PUBLISH:
 		rights, umask := b.rightsOf(c)
 		return &meta.Publish{
-			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area), Keeps: c.Written,
+			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area), Keeps: c.Written, Lock: lockOf(c.Lock),
 			Extents: rpc.ExtentsFromProto(c.Extents), Umask: umask, Rights: rights, Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
 		}, k.Seen, nil
+	case c.Kind == metapb.ObjectChange_AMEND:
+		pick, _, err := b.pick(k, &w, c)
+		return &meta.Amend{Spot: w.Spot, Pick: pick, Lock: lockOf(c.Lock), SetsRetention: c.SetsRetention, SetsHold: c.SetsHold}, k.Seen, err
 	case c.Kind != metapb.ObjectChange_UNPUBLISH:
 		err = dfs.EOPNOTSUPP
-	case w.Deep():
+	case k.Rule() == nil && (w.Deep() || object.VersionID(c.Version) > object.NullVersion):
 		err = dfs.ENOENT
 	default:
 		stays := cmp.Or(w.Deepest(path.Join(b.root, scope.Path), b.staying), k.Folder)
-		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}, k.Seen, nil
+		op := &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}
+		if k.Rule() != nil && c.Version != 0 {
+			op.Pick, op.Next, err = b.pick(k, &w, c)
+			op.Umask = c.Scope.GetActor().GetUmask()
+		}
+		return op, k.Seen, err
 	}
 	return nil, k.Seen, err
 }
@@ -308,6 +329,9 @@ func (b *batch) answer(replies []meta.Reply) (*metapb.MutateReply, error) {
 			return &metapb.MutateReply{Expired: true}, nil
 		case r.Duplicate:
 			return nil, status.Errorf(codes.FailedPrecondition, "sequence %d was acknowledged before: its answer is forgotten", b.commands[i].Seq)
+		}
+		if c := b.req.Changes[i]; c.Kind != metapb.ObjectChange_SPLICE && !b.versioned[c] {
+			r.Copied = 0
 		}
 		if out.Replies[i] = (&metapb.MutationReply{Errno: uint32(r.Errno), StaleMap: r.StaleMap, Copied: r.Copied}); r.Attr != nil {
 			out.Replies[i].Attr = rpc.AttrToProto(r.Attr)

@@ -3,6 +3,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"errors"
 	"unicode/utf8"
 
 	"dfs"
@@ -43,11 +44,15 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 			out.About, err = l.about(k)
 		} else if req.Place {
 			o.Attr, err = k.Place(string(req.Key), &condition)
-		} else if o, err = k.Find(string(req.Key), extents); err == nil && req.CopyTo != nil {
+		} else if o, err = k.Find(string(req.Key), object.VersionID(req.Version), extents); err == nil && req.CopyTo != nil {
 			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
 		}
 		return err
 	})
+	out.Version, out.Old, out.Marker = uint64(o.Version), o.Old, o.Version != 0 && errors.Is(err, dfs.ENOENT)
+	if o.Lock != (object.Lock{}) {
+		out.Lock = &metapb.ObjectLock{Mode: uint32(o.Lock.Mode), Until: o.Lock.Until, Hold: o.Lock.Hold}
+	}
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err
 	}
@@ -64,7 +69,11 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 func (l *Leader) about(k *keys.Bucket) (*metapb.AboutBucket, error) {
 	names, err := k.Snapshots()
 	has, failure := k.HasSettings()
-	return &metapb.AboutBucket{Snapshots: names, HasSettings: has, Level: l.group.Node().Level()}, cmp.Or(err, failure)
+	out := &metapb.AboutBucket{Snapshots: names, HasSettings: has, Level: l.group.Node().Level()}
+	if r := k.Rule(); r != nil {
+		out.Versioning = &metapb.Versioning{Status: uint32(r.Status), Locks: r.Locks, Mode: uint32(r.Mode), Days: uint32(r.Days), Years: uint32(r.Years)}
+	}
+	return out, cmp.Or(err, failure)
 }
 
 // HoldObject registers a file as open, and lists extents of one version of it. It recalls nothing: what a mount has not sent
@@ -82,6 +91,11 @@ func (s *Service) HoldObject(ctx context.Context, req *metapb.HoldObjectRequest)
 		attr, err := v.GetAttr(ino)
 		if err != nil || attr.Written != req.Written {
 			return duty.OrErrno(err, dfs.ESTALE)
+		}
+		if attr.Nlink == 0 && !ino.IsHidden() {
+			if in, _ := v.InodeRow(ino); in != nil && in.IsOldVersion() { // it is whole, which an orphan need not be
+				attr.Nlink = 1
+			}
 		}
 		list, more, err := query.JoinedExtents(v, ino, req.Off, int(min(req.Len/dfs.PageBytes+2, heldExtents)))
 		out.Attr, out.Extents, out.More = rpc.AttrToProto(&attr), rpc.ExtentsToProto(list), more
@@ -104,7 +118,11 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if !utf8.Valid(req.Delimiter) || max(len(q.Prefix), len(q.Delimiter), len(q.After)) > dfs.PathMax {
 		return &metapb.ListKeysReply{Errno: uint32(dfs.EINVAL)}, nil
 	}
-	page, bucket, err := l.list(ctx, scope, q)
+	lister := (*keys.Bucket).List
+	if req.Versions {
+		lister, q.AfterVersion = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion)
+	}
+	page, bucket, err := l.list(ctx, scope, q, lister)
 	out := &metapb.ListKeysReply{Bucket: uint64(bucket)}
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err
@@ -113,24 +131,27 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	for i := range page.Keys {
 		if k := &page.Keys[i]; k.Ino == 0 || k.ETag != "" { // else an admin has purged it from the snapshot
 			all[i] = metapb.ListedKey{Key: k.Key, Ino: uint64(k.Ino), Size: k.Size, Mtime: k.Mtime, Etag: k.ETag, Checksum: k.Checksum, Written: k.Written, Uid: k.UID}
+			if req.Versions {
+				all[i].Version, all[i].Old = uint64(k.Version), k.Old
+			}
 			if req.Ages {
 				all[i].Since, all[i].Change = k.Since, k.Change
 			}
 			out.Keys = append(out.Keys, &all[i])
 		}
 	}
-	out.Next = page.Next
+	out.Next, out.NextVersion = page.Next, uint64(page.NextVersion)
 	return out, nil
 }
 
 // list reads the names of a page at one moment. If mounts have changed its files, it reads their attributes once more.
-func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query) (page keys.Page, bucket dfs.Ino, err error) {
+func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, lister func(*keys.Bucket, keys.Query) (keys.Page, error)) (page keys.Page, bucket dfs.Ino, err error) {
 	began := l.now()
 	for {
 		q.Sort = l.term.Full() || l.group.Node().Level() < meta.ObjectLevel
 		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
 			bucket = k.Folder
-			page, err = k.List(q)
+			page, err = lister(k, q)
 			return cmp.Or(err, k.Describe(page.Keys))
 		})
 		if err != nil || scope.Snapshot != "" {
@@ -171,5 +192,5 @@ func conditionOf(c *metapb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank}
 }

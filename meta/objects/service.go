@@ -7,6 +7,8 @@ import (
 	"context"
 	"slices"
 
+	"golang.org/x/sync/singleflight"
+
 	"dfs"
 	"dfs/internal/turn"
 	"dfs/meta"
@@ -42,8 +44,9 @@ type Leader struct {
 	group    *group.Group
 	cfg      Config
 	roots    roots
-	moves    chan struct{} // a request has met a folder that has moved
-	ordering turn.Mutex    // held over the proposal of an Order, so that several do not share a batch
+	marking  singleflight.Group // by the folder of a bucket
+	moves    chan struct{}      // a request has met a folder that has moved
+	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch
 }
 
 // Lead returns the Leader of a term.

@@ -176,6 +176,7 @@ type checker struct {
 	sum      row.Counts
 	trashed  int // inodes
 	held     int
+	versions int
 	problems []Problem
 }
 
@@ -270,6 +271,7 @@ func (c *checker) rest() {
 	c.readTrash()
 	c.readQuotas()
 	c.readHeld()
+	c.readVersions()
 	c.readOrder()
 	c.readChunks()
 	c.readTreeJobs()
@@ -322,7 +324,7 @@ func (c *checker) readInodes() {
 		}
 		c.inodes.add(Facts{
 			ino: ino, parent: in.Parent, body: in.Body, size: in.Size, has: in.Alloc,
-			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.Trashed != 0,
+			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.Trashed != 0 || in.IsOldVersion(),
 		})
 		if in.S3.Ordered != 0 {
 			return c.checkOrder(in)
@@ -471,6 +473,9 @@ func (c *checker) sumUp() {
 	c.eachInode(func(in *row.Inode) {
 		if c.sum.Files++; in.Trashed != 0 {
 			c.trashed++
+		}
+		if in.IsOldVersion() {
+			c.versions++
 		}
 		if in.Held {
 			c.held++

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // readAreaSnapshots checks that the tables agree, and that no two snapshots of one inode share a slot.
@@ -175,5 +176,39 @@ func (c *checker) readTrash() {
 	c.each(row.KindTrashDue, 2, func(_, _ []byte) error { dues++; return nil })
 	if names != entries || dues != entries || c.trashed != entries {
 		c.other("the trash has %d entries, %d names, %d times and %d inodes", entries, names, dues, c.trashed)
+	}
+}
+
+// readVersions compares the old versions of S3 with their inodes, their buckets and the rows of their ids.
+func (c *checker) readVersions() {
+	rows, ids, files := 0, 0, 0
+	err := c.v.Rows.Scan(row.Key0(row.KindVersion), row.Key0(row.KindVersionID+1), func(k, b []byte) (bool, error) {
+		if k[0] == row.KindVersionID {
+			ids++
+			return true, nil
+		}
+		o, err := row.DecodeOldVersion(k, b)
+		if rows++; err != nil {
+			return false, err
+		}
+		key := &versions.Key{Rows: c.v.Rows, Bucket: dfs.Ino(row.Number(k, 0)), Text: o.Key}
+		same, err := key.Find(o.ID)
+		top, topErr := c.v.InodeRow(key.Bucket)
+		if same == nil || *same != *o || top == nil || top.Nlink == 0 || top.S3.Versions.Rule == nil {
+			c.ino(key.Bucket, "cannot find its version %s of %q", o.ID, o.Key)
+		}
+		if err = cmp.Or(err, topErr); err == nil && o.Ino != 0 {
+			var in *row.Inode
+			in, err = c.v.InodeRow(o.Ino)
+			if files++; in == nil || in.S3.Versions.Key != o.Key || in.S3.Versions.ID != o.ID || in.S3.Versions.Bucket != key.Bucket {
+				c.ino(o.Ino, "is not the version %s of %q", o.ID, o.Key)
+			}
+		}
+		return len(c.problems) < ProblemsMax, err
+	})
+	if err != nil {
+		c.other("reading the versions of objects: %v", err)
+	} else if rows != ids || files != c.versions {
+		c.other("objects have %d old versions with %d ids, and %d of %d inodes", rows, ids, files, c.versions)
 	}
 }

@@ -1,6 +1,8 @@
 package query
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
@@ -44,5 +46,25 @@ func SchedulesBetween(v meta.View, area, other dfs.Ino) (list []meta.AreaSchedul
 		}
 		return true, err
 	})
+	return list, err
+}
+
+// LeftIn lists about limit inodes and inner areas that an ending area still has, from a number on. It reads all inodes:
+// programs can move folders out meanwhile, and removed files are in no tree.
+func LeftIn(v meta.View, folder, from dfs.Ino, limit int, stop func() error) (list []dfs.Ino, err error) {
+	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, b []byte) (bool, error) {
+		a, err := row.DecodeArea(b)
+		if a.Above == folder {
+			list = append(list, dfs.Ino(row.Number(k, 0)))
+		}
+		return true, err
+	})
+	err = cmp.Or(err, v.Rows.Scan(row.Key1(row.KindInode, uint64(from)), row.Key0(row.KindInode+1), func(k, b []byte) (bool, error) {
+		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b)
+		if in.Area == folder {
+			list = append(list, in.Ino)
+		}
+		return len(list) < limit, cmp.Or(err, stop())
+	}))
 	return list, err
 }

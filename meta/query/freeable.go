@@ -103,7 +103,7 @@ func oldBytes(v meta.View, all uint64) (map[dfs.Ino]uint64, error) {
 	if counted, err := v.HistoryCounted(); err != nil || !counted {
 		return map[dfs.Ino]uint64{0: all}, err
 	}
-	return v.Histories()
+	return Histories(v)
 }
 
 func (h *Holdings) load(totals map[dfs.Ino]uint64) error {

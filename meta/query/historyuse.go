@@ -83,3 +83,17 @@ func ScheduledIn(v meta.View, top dfs.Ino) (cuts []Cut, kept uint64, err error) 
 	}
 	return cuts, kept, err
 }
+
+// Histories is HistoryBytes for all areas that have some.
+func Histories(v meta.View) (map[dfs.Ino]uint64, error) {
+	all := map[dfs.Ino]uint64{}
+	if n, err := v.HistoryBytes(0); err != nil {
+		return nil, err
+	} else if n != 0 {
+		all[0] = n
+	}
+	return all, v.Rows.Scan(row.Key0(row.KindHistoryBytes), row.Key0(row.KindHistoryBytes+1), func(k, b []byte) (_ bool, err error) {
+		all[dfs.Ino(row.Number(k, 0))], err = row.DecodeNumber("history", b)
+		return true, err
+	})
+}

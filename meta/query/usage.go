@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/row"
 )
@@ -86,7 +85,7 @@ func nestedHistory(v meta.View, area dfs.Ino) (*uint64, error) {
 	if counted, err := v.HistoryCounted(); !counted {
 		return nil, err
 	}
-	all, err := v.Histories()
+	all, err := Histories(v)
 	sum := uint64(0)
 	for inner, n := range all {
 		inside, failure := v.Inside(area, &dfs.Attr{Area: inner})
@@ -105,7 +104,7 @@ func (s *summing) visit(dir *Walked, name string, in *row.Inode) (*Walked, error
 		if !dir.Writable || dir.Mode&meta.ModeSticky != 0 && !meta.Owns(in, s.cred) && !meta.Owns(dir.Inode, s.cred) {
 			s.Fixed++
 		}
-		if in.Flags&access.Protections != 0 && s.Protected == "" {
+		if meta.IsProtected(in) && s.Protected == "" {
 			s.Protected = dir.Path(name)
 		}
 	}

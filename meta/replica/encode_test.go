@@ -15,7 +15,7 @@ var operations = []meta.Op{
 	&meta.Commit{}, &meta.SetPolicy{}, &meta.GrantIDs{}, &meta.OpenSession{}, &meta.CloseSession{}, &meta.Reap{}, &meta.DropChunks{}, &meta.Replay{},
 	&meta.Access{}, &meta.SetPresent{}, &meta.Fallocate{}, &meta.CopyRange{},
 	&meta.Bootstrap{}, &meta.PutMap{}, &meta.SplitGroups{}, &meta.PutMaster{}, &meta.RemoveMaster{}, &meta.SetLevel{}, &meta.SetConfig{}, &meta.PutJob{}, &meta.VoidLeases{}, &meta.SetPhase{}, &meta.PutEntries{}, &meta.PutArea{}, &meta.EndArea{},
-	&meta.PutQuota{}, &meta.ReleaseTrashed{}, &meta.Draft{}, &meta.Fill{}, &meta.Splice{}, &meta.Publish{}, &meta.Unpublish{}, &meta.Order{},
+	&meta.PutQuota{}, &meta.ReleaseTrashed{}, &meta.Draft{}, &meta.Fill{}, &meta.Splice{}, &meta.Publish{}, &meta.Unpublish{}, &meta.Order{}, &meta.Amend{}, &meta.PutVersioning{},
 }
 
 // fill sets each field to a value of its own, so that one which is forgotten or

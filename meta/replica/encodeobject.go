@@ -25,7 +25,7 @@ func objectToProto(p *logpb.Command, op meta.Op) bool {
 		p.Op = &logpb.Command_Publish{Publish: &logpb.Publish{
 			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Ino: uint64(op.Ino), Drafted: op.Drafted, Layout: uint32(op.Layout), Area: uint64(op.Area),
 			Extents: slice(op.Extents, extentToProto), Umask: op.Umask, Etag: []byte(op.Digest.ETag), Checksum: []byte(op.Digest.Checksum), Keeps: op.Keeps,
-			Rights: oldRightsToProto(op.Rights),
+			Rights: oldRightsToProto(op.Rights), Lock: objectLockToProto(op.Lock),
 			Xattrs: slice(op.Xattrs, func(x object.Xattr) *logpb.Publish_Xattr {
 				return &logpb.Publish_Xattr{Name: []byte(x.Name), Value: []byte(x.Value)}
 			}),
@@ -33,6 +33,16 @@ func objectToProto(p *logpb.Command, op meta.Op) bool {
 	case *meta.Unpublish:
 		p.Op = &logpb.Command_Unpublish{Unpublish: &logpb.Unpublish{
 			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Bucket: uint64(op.Bucket), Above: slice(op.Above, entranceToProto),
+			Pick: pickToProto(op.Pick), Next: uint64(op.Next), Umask: op.Umask,
+		}}
+	case *meta.Amend:
+		p.Op = &logpb.Command_Amend{Amend: &logpb.Amend{
+			Spot: spotToProto(op.Spot), Pick: pickToProto(op.Pick), Lock: objectLockToProto(op.Lock), SetsRetention: op.SetsRetention, SetsHold: op.SetsHold,
+		}}
+	case *meta.PutVersioning:
+		p.Op = &logpb.Command_PutVersioning{PutVersioning: &logpb.PutVersioning{
+			Bucket: uint64(op.Bucket), Entries: slice(op.Entries, entranceToProto),
+			Status: uint32(op.Status), Locks: op.Locks, Mode: uint32(op.Mode), Days: uint32(op.Days), Years: uint32(op.Years),
 		}}
 	case *meta.Order:
 		p.Op = &logpb.Command_Order{Order: &logpb.Order{Folder: uint64(op.Folder)}}
@@ -60,6 +70,7 @@ func objectFromProto(p *logpb.Command) meta.Op {
 		return &meta.Publish{
 			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Ino: dfs.Ino(o.Ino), Drafted: o.Drafted, Layout: dfs.Layout(o.Layout), Area: dfs.Ino(o.Area),
 			Extents: slice(o.Extents, extentFromProto), Umask: o.Umask, Digest: object.Digest{ETag: string(o.Etag), Checksum: string(o.Checksum)}, Keeps: o.Keeps,
+			Lock:   objectLockFromProto(o.Lock),
 			Rights: meta.OldRights{Mode: o.Rights.GetMode(), GID: o.Rights.GetGid(), ACL: o.Rights.GetAcl(), Closed: o.Rights.GetClosed()},
 			Xattrs: slice(o.Xattrs, func(x *logpb.Publish_Xattr) object.Xattr {
 				return object.Xattr{Name: string(x.Name), Value: string(x.Value)}
@@ -67,11 +78,45 @@ func objectFromProto(p *logpb.Command) meta.Op {
 		}
 	case *logpb.Command_Unpublish:
 		o := op.Unpublish
-		return &meta.Unpublish{Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Bucket: dfs.Ino(o.Bucket), Above: slice(o.Above, entranceFromProto)}
+		return &meta.Unpublish{
+			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Bucket: dfs.Ino(o.Bucket), Above: slice(o.Above, entranceFromProto),
+			Pick: pickFromProto(o.Pick), Next: dfs.Ino(o.Next), Umask: o.Umask,
+		}
+	case *logpb.Command_Amend:
+		o := op.Amend
+		return &meta.Amend{Spot: spotFromProto(o.Spot), Pick: pickFromProto(o.Pick), Lock: objectLockFromProto(o.Lock), SetsRetention: o.SetsRetention, SetsHold: o.SetsHold}
+	case *logpb.Command_PutVersioning:
+		o := op.PutVersioning
+		return &meta.PutVersioning{
+			Bucket: dfs.Ino(o.Bucket), Entries: slice(o.Entries, entranceFromProto),
+			Versioning: object.Versioning{Status: object.Status(o.Status), Locks: o.Locks, Mode: object.Mode(o.Mode), Days: uint16(o.Days), Years: uint16(o.Years)},
+		}
 	case *logpb.Command_Order:
 		return &meta.Order{Folder: dfs.Ino(op.Order.Folder)}
 	}
 	return nil
+}
+
+func objectLockToProto(l object.Lock) *logpb.ObjectLock {
+	if l == (object.Lock{}) {
+		return nil
+	}
+	return &logpb.ObjectLock{Mode: uint32(l.Mode), Until: l.Until, Hold: l.Hold}
+}
+
+func objectLockFromProto(l *logpb.ObjectLock) object.Lock {
+	return object.Lock{Mode: object.Mode(l.GetMode()), Until: l.GetUntil(), Hold: l.GetHold()}
+}
+
+func pickToProto(p object.Pick) *logpb.Pick {
+	if p == (object.Pick{}) {
+		return nil
+	}
+	return &logpb.Pick{Version: uint64(p.Version), Lapsed: p.Lapsed, Bypass: p.Bypass}
+}
+
+func pickFromProto(p *logpb.Pick) object.Pick {
+	return object.Pick{Version: object.VersionID(p.GetVersion()), Lapsed: p.GetLapsed(), Bypass: p.GetBypass()}
 }
 
 func spotToProto(s meta.Spot) *logpb.Spot {
@@ -86,14 +131,14 @@ func conditionToProto(c object.Condition) *logpb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change}
+	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank}
 }
 
 func conditionFromProto(c *logpb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank}
 }
 
 func entranceToProto(e meta.Entrance) *logpb.Entrance {

@@ -41,7 +41,7 @@ func Dump(k, b []byte) (DumpedRow, error) {
 		r.Numbers = append(r.Numbers, Number(k, len(r.Numbers)))
 	}
 	if k[0] != KindSetting {
-		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != KindXattr && k[0] != KindOrder || limit == 2); limit-- {
+		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != KindXattr && k[0] != KindOrder && k[0] != KindVersion && k[0] != KindVersionID || limit == 2); limit-- {
 			r.Numbers = append(r.Numbers, Number(append([]byte{0}, rest...), 0))
 			rest = rest[8:]
 		}

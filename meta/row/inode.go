@@ -60,11 +60,13 @@ type objectMarks struct {
 
 	DigestRow bool    // a copy, whose digest is in the row of object.DigestXattr
 	HashedIn  dfs.Ino // the folder in which a copy has a hashed name, while it lacks object.LongXattr
+
+	Versions VersionMarks
 }
 
 // Copied returns the marks of a clone or a restored inode.
 func (m objectMarks) Copied() objectMarks {
-	m.Ordered, m.HashedIn = 0, 0
+	m.Ordered, m.HashedIn, m.Versions = 0, 0, VersionMarks{}
 	return m
 }
 
@@ -77,11 +79,15 @@ const (
 	markDigestRow
 	markHashedIn
 	markSpent
+	markVersions
 	markEnd
 )
 
 func (m *objectMarks) encode(b []byte) []byte {
 	var bits uint64
+	if m.Versions != (VersionMarks{}) {
+		bits |= markVersions
+	}
 	if m.Spent {
 		bits |= markSpent
 	}
@@ -109,6 +115,9 @@ func (m *objectMarks) encode(b []byte) []byte {
 	if b = binary.AppendUvarint(binary.AppendUvarint(b, bits), m.Ordered); m.HashedIn != 0 {
 		b = binary.AppendUvarint(b, uint64(m.HashedIn))
 	}
+	if bits&markVersions != 0 {
+		b = m.Versions.encode(b)
+	}
 	return AppendString(AppendString(AppendString(b, m.Digest.ETag), m.Digest.Checksum), m.Long)
 }
 
@@ -118,6 +127,9 @@ func (m *objectMarks) read(d *decoder) {
 	m.Implied, m.Uploads, m.Ordered = bits&markImplied != 0, bits&markUploads != 0, d.Uvarint()
 	if m.DigestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
 		m.HashedIn = dfs.Ino(d.Uvarint())
+	}
+	if bits&markVersions != 0 {
+		m.Versions.read(d)
 	}
 	m.Digest, m.Long = object.Digest{ETag: d.String(object.DigestMax), Checksum: d.String(object.DigestMax)}, d.String(object.UploadKeyMax)
 	m.Aside, m.Outdone = bits&markAside != 0, bits&markOutdone != 0
@@ -140,7 +152,7 @@ func (m *objectMarks) flags() (flags uint32) {
 	if m.Digest.ETag != "" || m.Long != "" || m.Outdone {
 		flags = dfs.FlagObject
 	}
-	if m.Aside || m.Outdone {
+	if m.Aside || m.Outdone || m.Versions.Bucket != 0 && m.Versions.Key == "" { // so mounts leave the names of these folders to the leader
 		flags |= dfs.FlagAside
 	}
 	return flags

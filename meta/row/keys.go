@@ -42,6 +42,8 @@ const (
 	KindCloneLink = 'i' // job, inode of its source with several names -> the copy
 	KindHeld      = 'j' // file of the trash -> marker: it may be open, and counts for quotas
 	KindOrder     = 'k' // folder, part of keys -> inode
+	KindVersion   = 'l' // folder of a bucket, key, falling number -> an old version or a delete marker
+	KindVersionID = 'm' // folder of a bucket, key, id -> the number of its row of kind l
 	KindPurge     = 'p' // first bytes of keys -> their rows are being removed from snapshots
 	KindArea      = 'q' // folder -> the next area above it
 	KindTrashRule = 'r' // folder -> how long removed files stay below it

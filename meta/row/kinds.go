@@ -60,6 +60,8 @@ var rowKinds = map[byte]struct {
 	KindTrashName: {"trash-name", 7, decodeMarker},
 	KindTrashDue:  {"trash-due", 7, decodeMarker},
 	KindOrder:     {"order", 11, decodeAny("order")},
+	KindVersion:   {"version", 13, func(k, b []byte) (any, error) { return DecodeOldVersion(k, b) }},
+	KindVersionID: {"version-id", 13, decodeAny("id of a version")},
 	KindHeld:      {"held", 9, decodeMarker},
 	KindQuota:     {"quota", 7, func(_, b []byte) (any, error) { return DecodeQuota(QuotaID{}, b) }},
 }

@@ -401,9 +401,9 @@ func (s *Server) Near(ctx context.Context, req *metapb.NearRequest) (*metapb.Nea
 	return out, nil
 }
 
-func (s *Server) smallFiles(ctx context.Context, from, to dfs.Ino, extents bool) (list []meta.SmallFile, err error) {
+func (s *Server) smallFiles(ctx context.Context, from, to dfs.Ino, extents bool) (list []query.SmallFile, err error) {
 	err = s.read(ctx, func(v meta.View) (err error) {
-		list, err = v.SmallFiles(from, to, extents)
+		list, err = query.SmallFiles(v, from, to, extents)
 		return err
 	})
 	return list, err

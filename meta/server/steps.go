@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/history"
 	"dfs/meta/lease"
+	"dfs/meta/query"
 	"dfs/rpc"
 )
 
@@ -132,7 +133,7 @@ func (m *mutation) divide(ctx context.Context, commands []meta.Command) error {
 // copy of the request that comes late changes nothing.
 func (m *mutation) refuseLarge(i int, c *meta.Command, op *meta.Commit) error {
 	return m.l.s.failure(m.l.s.node.Frozen(func(v meta.View) error {
-		cuts, err := v.Cuts(op)
+		cuts, err := query.Cuts(v, op)
 		if len(cuts) > 0 {
 			if m.cuts == nil {
 				m.cuts = map[int][]uint64{}

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 )
 
 // cutter applies commands to a store, each in a batch of its own, and notes how long each holds up the next.
@@ -135,7 +136,7 @@ func BenchmarkCommandsOnAMillionExtents(b *testing.B) {
 			for off := uint64(0); off < size; off += dfs.RecordBytes {
 				e := dfs.Extent{Off: off, Len: dfs.RecordBytes, Chunk: chunk, Record: 1 << 20, RecordLen: dfs.RecordBytes}
 				var cuts []uint64
-				c.view(func(v meta.View) (err error) { cuts, err = v.Cuts(commit(e)); return err })
+				c.view(func(v meta.View) (err error) { cuts, err = query.Cuts(v, commit(e)); return err })
 				for _, cut := range append(cuts, dfs.RecordBytes) {
 					e.Len = uint32(cut) - e.Start
 					c.apply(c.next(commit(e)))

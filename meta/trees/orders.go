@@ -188,6 +188,10 @@ func (t *Jobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino,
 		out.Ino = uint64(ino)
 		return cmp.Or(err, refused)
 	})
+	if errors.Is(err, meta.ErrVersions) {
+		out.Errno, out.Refusal = uint32(dfs.EPERM), "its bucket keeps versions: use 'rm -r', which keeps them, or delete them with an S3 client"
+		return out, nil
+	}
 	if err == nil && id == 0 && op.Kind == meta.JobRemove {
 		if out.Refusal, err = t.refuseProtected(ctx, cred.UID, dfs.Ino(out.Ino), op.Nonce); out.Refusal != "" {
 			out.Errno = uint32(dfs.EPERM)

@@ -22,7 +22,10 @@ func mayBeProtected(v meta.View, folder dfs.Ino) (may bool, err error) {
 	}
 	err = v.EachEntry(meta.ProtectedTable, 0, func(e meta.Entry) (bool, error) {
 		in, err := v.InodeRow(dfs.Ino(e.Key))
-		if in != nil {
+		for in != nil && in.IsDir() && in.Ino != dfs.RootIno && in.Ino != folder {
+			in, err = v.InodeRow(in.Parent)
+		}
+		if in != nil && (!in.IsDir() || in.Ino == folder) {
 			may, err = v.Inside(top.Area, &in.Attr)
 		}
 		return !may, err
@@ -53,7 +56,7 @@ func (t *Jobs) refuseProtected(ctx context.Context, uid uint32, top dfs.Ino, non
 			if uid == 0 {
 				what = fmt.Sprintf("%.200q", c.result.Protected)
 			}
-			return what + " in it is immutable or append-only, so nothing was removed: 'lsattr -Ra' lists such files", nil
+			return what + " in it is immutable or append-only, so nothing was removed: 'lsattr -Ra' lists such files. A bucket with versions counts as one", nil
 		case <-time.After(usageWait):
 		case <-ctx.Done():
 			err = t.group.Failure(ctx.Err())

@@ -127,7 +127,7 @@ func (c condition) appliesTo(action string) bool {
 	case c.name == "s3:prefix", c.name == "s3:delimiter", c.name == "s3:max-keys":
 		return strings.HasPrefix(action, "s3:ListBucket")
 	case c.name == "s3:existingobjecttag":
-		return matches("s3:GetObject*", action) || matches("s3:*Object*Tagging", action) || action == "s3:PutObjectAcl"
+		return matches("s3:GetObject*", action) || matches("s3:*Object*Tagging", action) || matches("s3:PutObject*Acl", action)
 	case strings.HasPrefix(c.name, "s3:requestobjecttag"), strings.HasPrefix(c.name, "s3:x-amz-") && c.name != "s3:x-amz-content-sha256":
 		return strings.HasPrefix(action, "s3:Put")
 	}

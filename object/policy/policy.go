@@ -48,6 +48,7 @@ type statement struct {
 type Request struct {
 	Caller   string   // the id of a key; empty: anonymous
 	Actions  []string // all names of the action, such as s3:GetObject and s3:GetObjectVersion
+	Denied   []string // further names, which count only for a Deny that lists them
 	Resource string   // BUCKET, or BUCKET/KEY
 	// Values returns what a condition compares. name is in lower case, and tag is what follows its slash.
 	Values func(name, tag string) []string
@@ -223,6 +224,9 @@ func (s *statement) concerns(r *Request) bool {
 	action := func(pattern string) bool {
 		return slices.ContainsFunc(r.Actions, func(name string) bool { return matches(pattern, name) })
 	}
+	denied := func(pattern string) bool {
+		return slices.ContainsFunc(r.Denied, func(name string) bool { return matches(pattern, name) })
+	}
 	resource := func(pattern string) bool {
 		pattern, known := expand(strings.TrimPrefix(pattern, arnPrefix), r.Caller)
 		// In MinIO, a key that may do something with BUCKET/* may also do it with the bucket.
@@ -234,8 +238,8 @@ func (s *statement) concerns(r *Request) bool {
 		}
 		return !c.holds(r)
 	}
-	return covers(s.Principal, s.NotPrincipal, caller) && covers(s.Action, s.NotAction, action) && covers(s.Resource, s.NotResource, resource) &&
-		!slices.ContainsFunc(s.conditions, fails)
+	return covers(s.Principal, s.NotPrincipal, caller) && (covers(s.Action, s.NotAction, action) || s.Effect == Deny && slices.ContainsFunc(s.Action, denied)) &&
+		covers(s.Resource, s.NotResource, resource) && !slices.ContainsFunc(s.conditions, fails)
 }
 
 // expand puts the id of a key in the place of the variables. They have no value for an anonymous caller.

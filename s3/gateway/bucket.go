@@ -159,7 +159,10 @@ func (r *request) createBucket() error {
 	if !r.keyAllows(b, &wish{action: "s3:CreateBucket"}) {
 		return errKeyPolicy
 	}
-	err := r.readFirstSettings(b)
+	locks, err := strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"), r.readFirstSettings(b)
+	if err == nil && locks {
+		err = cmp.Or(r.mayLock(&bucket{entry: b.entry, member: true}), r.needLevel(r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: r.caller.Actor.Path}), "object lock"))
+	}
 	if err != nil {
 		return err
 	}
@@ -171,11 +174,29 @@ func (r *request) createBucket() error {
 			err = nil
 		}
 	}
+	if err == nil && locks {
+		err = r.beginLocks()
+	}
 	if err == nil {
 		r.http.Response.Header.Set("Location", "/"+r.bucketName)
 		r.http.Response.Header.Set("X-Amz-Bucket-Arn", auth.ResourceArnPrefix+r.bucketName)
 	}
 	return r.bucketFailure(err)
+}
+
+func (r *request) mayLock(b *bucket) error {
+	return cmp.Or(r.may(b, wish{action: "s3:PutBucketVersioning"}), r.may(b, wish{action: "s3:PutBucketObjectLockConfiguration"}))
+}
+
+// beginLocks switches object lock on for a new bucket. A repeated request keeps the default retention.
+func (r *request) beginLocks() (err error) {
+	if r.bucket, err = r.enter(r.bucketName, ""); err != nil {
+		return err
+	}
+	if v, err := r.versioning(r.bucket); err != nil || v.GetLocks() {
+		return err
+	}
+	return r.setVersioning(&metapb.Versioning{Status: uint32(object.Enabled), Locks: true})
 }
 
 // readFirstSettings gives a new bucket the ACL and the tags of the request.
@@ -191,8 +212,6 @@ func (r *request) readFirstSettings(b *bucket) error {
 		return cmp.Or(err, tagsErr)
 	case region != "" && r.cfg.Region != "" && region != r.cfg.Region:
 		return s3err.GetInvalidLocationConstraintErr(region)
-	case strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"):
-		return notImplemented("object lock")
 	case a.opens(a.Owner) && !r.keyAllows(b, &wish{action: "s3:PutBucketAcl"}):
 		return errKeyPolicy
 	case b.ownership() != "" && !utils.IsValidOwnership(b.ownership()):
@@ -277,6 +296,9 @@ func (*calls) DeleteBucket(ctx context.Context, name string) error {
 	} else if err == nil || errors.Is(err, dfs.ENXIO) || isAbsent(err) {
 		err = r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(b.entry), Remove: true})
 	}
+	if err == nil && b.about.GetVersioning() != nil { // only now, or a bucket that stays would lose its locks
+		_ = b.SetVersioning(r.ctx, nil) // mostly the folder is gone
+	}
 	return r.bucketFailure(err)
 }
 
@@ -286,10 +308,10 @@ func (r *request) removeFolder(b *bucket) error {
 		return err
 	}
 	name := fromHome(b.actor, b.entry)
-	if err := removeAll(r.ctx, b.Uploads(), ""); err != nil || b.entry.Adopted || name == "." {
+	if err := removeAll(r.ctx, b.Uploads(), ""); err != nil {
 		return err
 	}
-	if about, err := b.About(r.ctx); err != nil || about.GetHasSettings() {
+	if _, err := r.versioning(b); err != nil || b.entry.Adopted || name == "." || b.about.GetHasSettings() {
 		return err
 	}
 	home, err := r.home(b.actor)
@@ -309,7 +331,7 @@ func (r *request) removeFolder(b *bucket) error {
 }
 
 func (r *request) checkEmpty(b *bucket) error {
-	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1})
+	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1, Versions: true})
 	if len(page.GetKeys()) > 0 {
 		return dfs.ENOTEMPTY
 	}

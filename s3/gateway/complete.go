@@ -48,7 +48,7 @@ func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultip
 		out.ChecksumType = new(sum.kind())
 		sum.into(&out)
 	}
-	return out, "", nil
+	return out, newVersion(o), nil
 }
 
 // complete shares the extents of the parts with the object, and then removes the parts. So a refusal or a crash loses none.
@@ -68,6 +68,10 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 		return nil, s3err.GetIncorrectMpObjectSizeErr(t.Size, *in.MpuObjectSize)
 	}
 	if t.Rights, err = u.notedRights(r.ctx); err != nil {
+		return nil, err
+	}
+	begun := decodePairs(u.record.Xattr(begunXattr))
+	if t.Lock, err = lockIn(func(name string) string { return begun[strings.ToLower(name)] }); err != nil {
 		return nil, err
 	}
 	t.Xattrs = withParts(withXattr(slices.Clone(u.record.Xattrs), object.UploadXattr, u.ID), parts, u.algorithm != "")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -83,10 +84,10 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		same := from.bucket.name == b.name && from.key == *in.Key
-		if same && in.MetadataDirective != types.MetadataDirectiveReplace {
+		if same && !strings.Contains(*in.CopySource, "?versionId=") && in.MetadataDirective != types.MetadataDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
-		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights}, from.Digest
+		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
 		t.Xattrs, err = r.copiedXattrs(from, &in)
 		if err == nil && (in.ChecksumAlgorithm != "" || t.Size == 0 && digest.ETag == "") {
 			digest, err = r.digestOf(from.Object, 0, t.Size, in.ChecksumAlgorithm)
@@ -96,7 +97,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		}
 		digest.ETag = cmp.Or(digest.ETag, from.ETag()) // without one, its metadata would not count
 		var o *objects.Object
-		if same && from.Attr.IsFile() {
+		if same && from.Attr.IsFile() && from.Version == 0 {
 			t.Xattrs = withXattr(t.Xattrs, object.UploadXattr, from.Xattr(object.UploadXattr)) // a purge finds the parts by it
 			o, err = b.Relabel(r.ctx, &t, digest, from.Object)
 		} else {
@@ -105,6 +106,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)
 			out.CopyObjectResult = &s3response.CopyObjectResult{ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), ChecksumType: sum.kind()}
+			out.VersionId, out.CopySourceVersionId = new(newVersion(o)), new(from.Version.String())
 			sum.into(out.CopyObjectResult)
 		}
 		return err
@@ -144,6 +146,7 @@ func (*calls) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInput) (o
 		if out.ETag, out.LastModified = quoted(o.ETag()), timeOf(o.Attr.Mtime.Sec); u.algorithm != "" {
 			parseChecksum(digest.Checksum).into(&out)
 		}
+		out.CopySourceVersionId = from.Version.String()
 		return u.checkAlive(r.ctx)
 	})
 	return out, err

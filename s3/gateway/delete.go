@@ -22,17 +22,19 @@ import (
 	"dfs/rpc"
 )
 
-func removalOf(id types.ObjectIdentifier) (objects.Removal, error) {
-	x := objects.Removal{Key: aws.ToString(id.Key), If: object.Condition{Match: unquoted(aws.ToString(id.ETag)), Size: id.Size}}
+func (r *request) removalOf(id types.ObjectIdentifier) (_ objects.Removal, err error) {
+	x := objects.Removal{Key: r.trimmed(aws.ToString(id.Key)), If: object.Condition{Match: unquoted(aws.ToString(id.ETag)), Size: id.Size}}
 	if id.LastModifiedTime != nil {
 		x.If.Mtime = new(id.LastModifiedTime.Unix())
 	}
-	return x, cmp.Or(checkKey(x.Key), checkVersion(aws.ToString(id.VersionId)))
+	x.Version, err = parseVersion(aws.ToString(id.VersionId))
+	x.Bypass = r.bypasses(x.Key)
+	return x, cmp.Or(checkKey(x.Key), err)
 }
 
 // removed returns the answer to a removal. An absent key is no error, unless the client has named its ETag: then another one has won.
 func (r *request) removed(x objects.Removal, err error) error {
-	if errors.Is(err, dfs.ENOENT) && x.If.Match == "" {
+	if errors.Is(err, dfs.ENOENT) && (x.If.Match == "" || x.Version > object.NullVersion) {
 		return nil
 	}
 	return r.failure(err)
@@ -40,14 +42,18 @@ func (r *request) removed(x objects.Removal, err error) error {
 
 func (*calls) DeleteObject(ctx context.Context, in *s3.DeleteObjectInput) (*s3.DeleteObjectOutput, error) {
 	r := requestOf(ctx)
-	x, err := removalOf(types.ObjectIdentifier{Key: in.Key, VersionId: in.VersionId, ETag: new(r.header("If-Match")), Size: in.IfMatchSize, LastModifiedTime: in.IfMatchLastModifiedTime})
+	x, err := r.removalOf(types.ObjectIdentifier{Key: in.Key, VersionId: in.VersionId, ETag: new(r.header("If-Match")), Size: in.IfMatchSize, LastModifiedTime: in.IfMatchLastModifiedTime})
 	if err != nil {
 		return nil, err
 	}
 	if x.If.Mtime == nil && r.header("X-Amz-If-Match-Last-Modified-Time") != "" || x.If.Size == nil && r.header("X-Amz-If-Match-Size") != "" {
 		return nil, apiError(s3err.ErrPreconditionFailed) // the library drops a time in the future, and a value that it cannot read
 	}
-	return &s3.DeleteObjectOutput{}, r.removed(x, r.bucket.Remove(r.ctx, x)[0])
+	gone, errs := r.bucket.RemoveVersions(r.ctx, x)
+	if errs[0] == nil {
+		r.tellVersion(gone[0])
+	}
+	return &s3.DeleteObjectOutput{}, r.removed(x, errs[0])
 }
 
 func (r *request) deleteObjects() error {
@@ -70,8 +76,7 @@ func (r *request) deleteObjects() error {
 		if id.LastModifiedTime = utils.ParsePreconditionDateHeader(named.Changed); id.LastModifiedTime == nil && named.Changed != "" {
 			return apiError(s3err.ErrMalformedXML)
 		}
-		x, err := removalOf(id)
-		x.Key = r.trimmed(x.Key)
+		x, err := r.removalOf(id)
 		w.key, w.version = x.Key, aws.ToString(id.VersionId)
 		if err = cmp.Or(err, r.may(r.bucket, w)); err != nil {
 			out.Error = append(out.Error, s3err.ObjectDeleteError(id.Key, id.VersionId, err))
@@ -79,14 +84,19 @@ func (r *request) deleteObjects() error {
 			ids, list = append(ids, id), append(list, x)
 		}
 	}
-	for i, err := range r.bucket.Remove(r.ctx, list...) {
+	gone, errs := r.bucket.RemoveVersions(r.ctx, list...)
+	for i, err := range errs {
 		if err != nil && (!rpc.IsVerdict(err) || errors.Is(err, dfs.ENXIO)) {
 			return err
 		}
 		if err = r.removed(list[i], err); err != nil {
 			out.Error = append(out.Error, s3err.ObjectDeleteError(ids[i].Key, ids[i].VersionId, err))
 		} else if !in.Quiet {
-			out.Deleted = append(out.Deleted, types.DeletedObject{Key: ids[i].Key, VersionId: ids[i].VersionId})
+			x := types.DeletedObject{Key: ids[i].Key, VersionId: ids[i].VersionId}
+			if gone[i]&object.MarkerBit != 0 {
+				x.DeleteMarker, x.DeleteMarkerVersionId = new(true), new((gone[i] &^ object.MarkerBit).String())
+			}
+			out.Deleted = append(out.Deleted, x)
 		}
 	}
 	return r.marshal(out)

@@ -398,11 +398,11 @@ func TestBadRequestsChangeNothing(t *testing.T) {
 	}
 	for target, want := range map[string]string{
 		"box/a%00b": "InvalidArgument", "box/%FF": "InvalidArgument", "box/../k": "InvalidArgument", "box//": "InvalidArgument", "box/" + strings.Repeat("k", 1025): "KeyTooLong",
-		"B": "InvalidBucketName", "none/k": "NoSuchBucket", "box?encryption": "NotImplemented", "box?object-lock": "NotImplemented", "box/k?partNumber=1&uploadId=..": "NoSuchUpload",
+		"B": "InvalidBucketName", "none/k": "NoSuchBucket", "box?encryption": "NotImplemented", "box?replication": "NotImplemented", "box/k?partNumber=1&uploadId=..": "NoSuchUpload",
 	} {
 		refused(t, s.root.Put(target, nil), want)
 	}
-	refused(t, s.root.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")), "NotImplemented")
+	refused(t, s.root.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status><MfaDelete>Enabled</MfaDelete></VersioningConfiguration>")), "NotImplemented")
 	refused(t, s.root.Put("box/k", nil, "X-Amz-Server-Side-Encryption", "AES256"), "NotImplemented")
 	refused(t, s.root.Put("box/k", nil, "Content-Range", "bytes 3-5/6"), "InvalidArgument")
 	refused(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", ""), "InvalidArgument")

@@ -34,13 +34,6 @@ func (r *request) whileStale(fn func() error) error {
 	}
 }
 
-func checkVersion(version string) error {
-	if version != "" && version != nullVersion {
-		return s3err.GetInvalidArgumentErr(s3err.InvalidArgVersionId, version)
-	}
-	return nil
-}
-
 // meets checks the conditions of a read in the order of RFC 9110, 13.2.2. prefix stands before the names of their headers.
 func (r *request) meets(o *objects.Object, prefix string) error {
 	matches := func(list string) bool {
@@ -86,6 +79,8 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 		return nil, 0, err
 	}
 	h, meta := headersOf(o, *in.Key)
+	r.tellVersion(o.Version)
+	r.tellLock(o)
 	r.tellExpiry(o, decodePairs(o.Xattr(tagsXattr)))
 	out := &s3.GetObjectOutput{
 		ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), AcceptRanges: new("bytes"), Metadata: meta, StorageClass: types.StorageClassStandard,

@@ -79,7 +79,7 @@ func (r *request) putLifecycle() error {
 // tellExpiry names the first rule by which an object will expire.
 func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 	c := r.lifecycleOf(r.bucket.entry)
-	if c == nil || r.bucket.snapshot != "" {
+	if c == nil || o.Old || r.bucket.snapshot != "" {
 		return
 	}
 	var first time.Time

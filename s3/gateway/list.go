@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"net/url"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"github.com/versity/versitygw/s3response"
 
 	"dfs/client/objects"
+	"dfs/object"
 	"dfs/proto/metapb"
 )
 
@@ -51,17 +53,29 @@ func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	return l, nil
 }
 
+func (l listing) version(k *metapb.ListedKey) {
+	l.text("VersionId", cmp.Or(object.VersionID(k.Version).String(), nullVersion))
+	l.text("IsLatest", strconv.FormatBool(!k.Old))
+}
+
 // finish writes the keys, each in an element of that name.
 func (l listing) finish(element string, withOwner bool) []byte {
 	owner := l.bucket.ownerID()
 	for _, k := range l.page.Keys {
+		if k.Ino == 0 && k.Version != 0 {
+			l.open("DeleteMarker")
+			l.key("Key", k.Key)
+			l.version(k)
+			l.time("LastModified", k.Mtime)
+			l.user("Owner", owner)
+			l.close("DeleteMarker")
+		}
 		if k.Ino == 0 {
 			continue
 		}
 		l.open(element)
 		if l.key("Key", k.Key); element == "Version" {
-			l.text("VersionId", nullVersion)
-			l.text("IsLatest", "true")
+			l.version(k)
 		}
 		l.time("LastModified", k.Mtime)
 		l.b = append(append(append(l.b, "<ETag>&quot;"...), k.Etag...), "&quot;</ETag>"...)
@@ -76,7 +90,7 @@ func (l listing) finish(element string, withOwner bool) []byte {
 		l.close(element)
 	}
 	for _, k := range l.page.Keys {
-		if k.Ino == 0 {
+		if k.Ino == 0 && k.Version == 0 {
 			l.commonPrefix(k.Key)
 		}
 	}
@@ -117,14 +131,18 @@ func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (non
 
 func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsInput) (none s3response.ListVersionsResult, _ error) {
 	r := requestOf(ctx)
-	l, err := r.list("ListVersionsResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxKeys)})
+	after, err := parseVersion(*in.VersionIdMarker)
+	if err != nil || after != 0 && *in.KeyMarker == "" {
+		return none, cmp.Or(err, invalid("A version-id-marker needs a key-marker."))
+	}
+	l, err := r.list("ListVersionsResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Versions: true, AfterVersion: after, Limit: int(*in.MaxKeys)})
 	if err != nil {
 		return none, err
 	}
 	l.key("KeyMarker", *in.KeyMarker)
 	if l.text("VersionIdMarker", *in.VersionIdMarker); l.page.Next != "" {
 		l.key("NextKeyMarker", l.page.Next)
-		l.text("NextVersionIdMarker", nullVersion)
+		l.text("NextVersionIdMarker", cmp.Or(object.VersionID(l.page.NextVersion).String(), nullVersion))
 	}
 	r.document = l.finish("Version", true)
 	return none, nil

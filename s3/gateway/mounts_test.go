@@ -87,7 +87,13 @@ func (s *site) treeJob(source, name string) error {
 	if source == "" {
 		req.Kind = adminpb.TreeJobRequest_REMOVE
 	}
-	err := s.admin(func(ctx context.Context, a adminpb.AdminClient) error { return errOf(a.StartTreeJob(ctx, req)) })
+	err := s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		reply, err := a.StartTreeJob(ctx, req)
+		if reply.GetErrno() != 0 {
+			return fmt.Errorf("%s: %w", reply.Refusal, dfs.Errno(reply.Errno))
+		}
+		return err
+	})
 	if err == nil {
 		s.cluster.Eventually("the job", func() error { return errOf(s.tree.Stat(name)) })
 	}

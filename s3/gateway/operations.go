@@ -66,8 +66,10 @@ var operations = map[string]*operation{
 	"POST bucket delete":  {"DeleteObjects", "s3:DeleteObject", write, signed | eachObject | largeBody | needsBody | needsSum, own(http.StatusOK, (*request).deleteObjects)},
 
 	"GET bucket location":             {"GetBucketLocation", "s3:GetBucketLocation", read, 0, by(library.GetBucketLocation)},
-	"GET bucket versioning":           {"GetBucketVersioning", "s3:GetBucketVersioning", "", 0, by(library.GetBucketVersioning)},
-	"GET bucket object-lock":          {"GetObjectLockConfiguration", "s3:GetBucketObjectLockConfiguration", "", 0, by(library.GetObjectLockConfiguration)},
+	"GET bucket versioning":           {"GetBucketVersioning", "s3:GetBucketVersioning", "", 0, own(http.StatusOK, (*request).getVersioning)},
+	"PUT bucket versioning":           {"PutBucketVersioning", "s3:PutBucketVersioning", "", signed | needsBody, own(http.StatusOK, (*request).putVersioning)},
+	"GET bucket object-lock":          {"GetObjectLockConfiguration", "s3:GetBucketObjectLockConfiguration", "", 0, own(http.StatusOK, (*request).getLockConfig)},
+	"PUT bucket object-lock":          {"PutObjectLockConfiguration", "s3:PutBucketObjectLockConfiguration", "", signed | needsBody, own(http.StatusOK, (*request).putLockConfig)},
 	"GET bucket acl":                  {"GetBucketAcl", "s3:GetBucketAcl", readACL, 0, own(http.StatusOK, (*request).getBucketACL)},
 	"PUT bucket acl":                  {"PutBucketAcl", "s3:PutBucketAcl", writeACL, signed, own(http.StatusOK, (*request).putBucketACL)},
 	"GET bucket policy":               {"GetBucketPolicy", "s3:GetBucketPolicy", "", signed, by(library.GetBucketPolicy)},
@@ -114,6 +116,10 @@ var operations = map[string]*operation{
 	"GET object tagging":    {"GetObjectTagging", "s3:GetObjectTagging", fullControl, eachObject, by(library.GetObjectTagging)},
 	"PUT object tagging":    {"PutObjectTagging", "s3:PutObjectTagging", "", eachObject | needsBody, by(library.PutObjectTagging)},
 	"DELETE object tagging": {"DeleteObjectTagging", "s3:DeleteObjectTagging", "", eachObject, by(library.DeleteObjectTagging)},
+	"GET object retention":  {"GetObjectRetention", "s3:GetObjectRetention", "", eachObject, own(http.StatusOK, (*request).getRetention)},
+	"PUT object retention":  {"PutObjectRetention", "s3:PutObjectRetention", "", signed | needsBody, own(http.StatusOK, (*request).putRetention)},
+	"GET object legal-hold": {"GetObjectLegalHold", "s3:GetObjectLegalHold", "", eachObject, own(http.StatusOK, (*request).getLegalHold)},
+	"PUT object legal-hold": {"PutObjectLegalHold", "s3:PutObjectLegalHold", "", signed, own(http.StatusOK, (*request).putLegalHold)},
 
 	"POST object uploads":    {"CreateMultipartUpload", "s3:PutObject", write, 0, by(library.CreateMultipartUpload)},
 	"PUT object uploadId":    {"UploadPart", "s3:PutObject", write, objectBody, by(library.UploadPart)},
@@ -126,13 +132,14 @@ var operations = map[string]*operation{
 // A topic is a parameter that makes a request another operation. If the gateway overlooked one, a DELETE of that setting would
 // remove the bucket or the object.
 var (
-	unbuiltTopics = strings.Fields(`abac accelerate analytics annotation encryption intelligent-tiering inventory legal-hold lifecycle logging metadataConfiguration
-		metadataInventoryTable metadataJournalTable metadataTable metrics notification object-lock renameObject replication requestPayment restore retention
-		select session torrent versioning website`)
-	topics = append(strings.Fields(`acl attributes cors delete location ownershipControls policy policyStatus publicAccessBlock tagging uploadId uploads versions`), unbuiltTopics...)
+	unbuiltTopics = strings.Fields(`abac accelerate analytics annotation encryption intelligent-tiering inventory logging metadataConfiguration
+		metadataInventoryTable metadataJournalTable metadataTable metrics notification renameObject replication requestPayment restore
+		select session torrent website`)
+	topics = append(strings.Fields(`acl attributes cors delete legal-hold lifecycle location object-lock ownershipControls policy policyStatus publicAccessBlock
+		retention tagging uploadId uploads versioning versions`), unbuiltTopics...)
 
 	// A read of an object ignores the other unbuilt topics: pages add parameters such as "session" to their links.
-	objectTopics = strings.Fields(`annotation legal-hold retention torrent`)
+	objectTopics = strings.Fields(`annotation torrent`)
 )
 
 // route finds the operation of a request.

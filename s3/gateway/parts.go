@@ -97,6 +97,7 @@ func (r *request) getAttributes() error {
 	if _, has := wanted[s3response.ObjectAttributesObjectParts]; has {
 		out.ObjectParts, err = r.pageOf(partsOf(o))
 	}
+	r.tellVersion(o.Version)
 	r.http.Response.Header.Set("Last-Modified", timeOf(o.Attr.Mtime.Sec).Format(http.TimeFormat))
 	return cmp.Or(err, r.marshal(out))
 }

@@ -87,11 +87,17 @@ func (r *request) question(b *bucket, w *wish) *policy.Request {
 	if r.operation.name == "HeadBucket" || r.operation.name == "ListAllMyBuckets" { // MinIO has actions of these names
 		q.Actions = append(q.Actions, "s3:"+r.operation.name)
 	}
-	if w.version != "" { // the version "null" is the object itself, so both actions count
-		q.Actions = append(q.Actions, strings.Replace(w.action, "Object", "ObjectVersion", 1))
-	}
 	if w.action == "s3:GetObjectAttributes" { // it tells what a HEAD does
 		q.Actions = append(q.Actions, "s3:GetObject")
+	}
+	if w.version != "" && !r.asks("retention", "legal-hold") && w.action != "s3:PutObject" {
+		plain := q.Actions
+		for _, name := range plain {
+			q.Actions = append(q.Actions, strings.Replace(name, "Object", "ObjectVersion", 1))
+		}
+		if r.namesVersion(b, w) { // the right to an object is none to its past
+			q.Actions, q.Denied = q.Actions[len(plain):], plain
+		}
 	}
 	return q
 }

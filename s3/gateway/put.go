@@ -76,7 +76,7 @@ func unquoted(etag string) string {
 
 func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out s3response.PutObjectOutput, err error) {
 	r := requestOf(ctx)
-	t := &objects.Target{Key: *in.Key, If: r.condition(), Size: *in.ContentLength}
+	t := &objects.Target{Key: *in.Key, If: r.condition(), Size: *in.ContentLength, Lock: r.lock}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
 	if t.Xattrs, err = r.xattrs(h, in.Metadata); err != nil {
 		return out, err
@@ -90,6 +90,7 @@ func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out 
 	r.tellExpiry(o, r.tags)
 	sum := parseChecksum(o.Digest.Checksum)
 	out.ETag, out.Size, out.ChecksumType = *quoted(o.ETag()), new(o.Size()), sum.kind()
+	out.VersionID = newVersion(o)
 	sum.into(&out)
 	return out, nil
 }

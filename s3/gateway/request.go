@@ -36,15 +36,16 @@ type request struct {
 	body   body
 
 	operation       *operation
-	bucketName, key string            // empty: the request names none
-	sentPath        string            // with its bucket, and with the client's escapes
-	form            map[string]string // the fields of a form, by their names in lower case
-	tags            map[string]string // that the request gives an object
-	begun           map[string]string // the headers with which its multipart upload began
-	caller          *metapb.AccessKey // nil: anonymous
-	signature       string            // its version, as policies name it
-	limits          policy.Policy     // of the caller's key; nil: none
-	bucket          *bucket           // nil: the operation needs none
+	bucketName, key string             // empty: the request names none
+	sentPath        string             // with its bucket, and with the client's escapes
+	form            map[string]string  // the fields of a form, by their names in lower case
+	tags            map[string]string  // that the request gives an object
+	lock            *metapb.ObjectLock // likewise
+	begun           map[string]string  // the headers with which its multipart upload began
+	caller          *metapb.AccessKey  // nil: anonymous
+	signature       string             // its version, as policies name it
+	limits          policy.Policy      // of the caller's key; nil: none
+	bucket          *bucket            // nil: the operation needs none
 
 	op       activity.Operation
 	code     string // of the error
@@ -98,7 +99,7 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	if r.active.Add(1) > requestsMax {
 		return nil, apiError(s3err.ErrSlowDown)
 	}
-	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.readLargeDocument, r.checkSums} {
+	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.readLock, r.readLargeDocument, r.checkSums} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -207,9 +208,9 @@ func (r *request) allowOrigin() error {
 	return middlewares.ApplyBucketCORS(&calls{}, middlewares.BucketFromPath, "")(&r.routed)
 }
 
-// refuseUnbuilt refuses what the library would ignore. A client must not believe that its object is encrypted, locked or appended to.
+// refuseUnbuilt refuses what the library would ignore. A client must not believe that its object is encrypted or appended to.
 func (r *request) refuseUnbuilt() error {
-	for _, name := range [...]string{"X-Amz-Object-Lock-Mode", "X-Amz-Object-Lock-Retain-Until-Date", "X-Amz-Object-Lock-Legal-Hold", "X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source"} {
+	for _, name := range [...]string{"X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source"} {
 		if r.header(name) != "" {
 			return notImplemented("the header " + name)
 		}

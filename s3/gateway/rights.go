@@ -40,6 +40,7 @@ type bucket struct {
 	actor    *metapb.Actor
 	member   bool
 	snapshot string
+	about    *metapb.AboutBucket // see request.versioning
 }
 
 // lookUp finds a bucket, or the bucket of a snapshot.
@@ -223,6 +224,7 @@ func (r *request) may(b *bucket, w wish) error {
 	case effect == policy.Deny:
 	case b.member, effect == policy.Allow && !(b.block().RestrictPublicBuckets && b.policy.IsPublic()):
 		return nil
+	case w.action == "s3:DeleteObject" && r.namesVersion(b, &w): // no ACL lets a guest destroy versions
 	case b.grants(r.caller, &w):
 		b.Bucket = b.ByACL() // the leader then stops the rest of the request at closed folders
 		return nil
@@ -232,10 +234,11 @@ func (r *request) may(b *bucket, w wish) error {
 
 // find returns an object, if the caller may do that with it. The answer is about the very version that it has checked.
 func (r *request) find(b *bucket, w wish, bytes bool) (_ *objects.Object, err error) {
-	if err = cmp.Or(checkKey(w.key), checkVersion(w.version)); err != nil {
+	id, err := parseVersion(w.version)
+	if err = cmp.Or(checkKey(w.key), err); err != nil {
 		return nil, err
 	}
-	w.object, err = b.Find(r.ctx, w.key, bytes)
+	w.object, err = b.FindVersion(r.ctx, w.key, id, bytes)
 	switch {
 	case err == nil:
 		return w.object, r.may(b, w)
@@ -249,5 +252,5 @@ func (r *request) find(b *bucket, w wish, bytes bool) (_ *objects.Object, err er
 			err = errDenied
 		}
 	}
-	return nil, r.failure(err)
+	return nil, r.missing(b, &w, err)
 }

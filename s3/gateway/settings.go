@@ -130,7 +130,7 @@ func (*calls) GetBucketOwnershipControls(ctx context.Context, _ string) (types.O
 	return "", apiError(s3err.ErrOwnershipControlsNotFound)
 }
 
-// GetBucketVersioning says that versioning was never enabled.
+// GetBucketVersioning and GetObjectLockConfiguration tell the library that it has no locks to check.
 func (*calls) GetBucketVersioning(context.Context, string) (none s3response.GetBucketVersioningOutput, _ error) {
 	return none, nil
 }

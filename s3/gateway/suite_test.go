@@ -36,7 +36,8 @@ func TestSuiteOfVersitygw(t *testing.T) {
 			}
 			id := fmt.Sprint("case-", i) // no case sees the buckets that another has left
 			c := s.key(&metapb.AccessKey{Id: id}, 1000, id)
-			err := cases[name](integration.NewS3Conf(integration.WithAccess(c.ID), integration.WithSecret(c.Secret), integration.WithRegion(object.Region), integration.WithEndpoint(c.URL)))
+			err := cases[name](integration.NewS3Conf(integration.WithAccess(c.ID), integration.WithSecret(c.Secret), integration.WithRegion(object.Region), integration.WithEndpoint(c.URL),
+				integration.WithVersioningEnabled()))
 			must(t, err)
 		})
 	}

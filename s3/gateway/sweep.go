@@ -50,7 +50,7 @@ func (g *Gateway) sweepAll() error {
 			if !s.rule.Enabled() {
 				continue
 			}
-			if err := cmp.Or(s.objects(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) {
+			if err := cmp.Or(s.objects(), s.oldVersions(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) {
 				first = cmp.Or(first, fmt.Errorf("bucket %s, rule %q: %w", entry.Name, s.rule.ID, err))
 			}
 		}
@@ -100,7 +100,7 @@ func (s *sweep) checkRules() error {
 // concerns applies the filter. Tags that were set for earlier data remove nothing.
 func (s *sweep) concerns(k *metapb.ListedKey) bool {
 	return s.rule.Concerns(k.Key, int64(k.Size), sync.OnceValue(func() map[string]string {
-		o, err := s.bucket.Find(s.ctx, k.Key, false)
+		o, err := s.bucket.FindVersion(s.ctx, k.Key, object.VersionID(k.Version), false)
 		if err != nil || uint64(o.Attr.Ino) != k.Ino || strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) {
 			return nil
 		}
@@ -127,6 +127,57 @@ func (s *sweep) objects() error {
 	})
 }
 
+// oldVersions removes the versions that are not current, and the delete markers that hide nothing.
+func (s *sweep) oldVersions() error {
+	old := s.rule.NoncurrentVersionExpiration
+	if about, err := s.bucket.About(s.ctx); about.GetVersioning() == nil || old == nil && s.rule.Expiration == nil {
+		return err
+	}
+	var newest *metapb.ListedKey // of the present key
+	var rank int                 // of the last entry among its versions
+	var markersDue int64
+	lone := func() []objects.Removal {
+		if newest == nil || newest.Ino != 0 || rank > 0 || newest.Since >= markersDue && !s.rule.RemovesMarkers() || !s.concerns(newest) {
+			return nil
+		}
+		return []objects.Removal{versionRemoval(newest, 0)}
+	}
+	err := s.bucket.Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
+		due := int64(math.MinInt64)
+		if markersDue, err = s.due(); err == nil && old != nil {
+			due, err = s.before(old.NoncurrentDays)
+		}
+		if err != nil {
+			return err
+		}
+		var list []objects.Removal
+		for _, k := range keys {
+			if !k.Old {
+				if k.Key != newest.GetKey() { // else the listing has begun this key again
+					list = append(list, lone()...)
+				}
+				newest, rank = k, 0
+			} else if rank++; k.Since < due && rank > old.NewerNoncurrentVersions && s.concerns(k) {
+				list = append(list, versionRemoval(k, old.NewerNoncurrentVersions+1))
+			}
+		}
+		return s.remove(list)
+	})
+	if err != nil {
+		return err
+	}
+	return s.remove(lone())
+}
+
+// versionRemoval fails if a client has removed newer versions meanwhile, or has replaced the null version.
+func versionRemoval(k *metapb.ListedKey, rank int) objects.Removal {
+	x := objects.Removal{Key: k.Key, Version: object.VersionID(k.Version), If: object.Condition{Ino: dfs.Ino(k.Ino), Change: k.Change, Rank: uint32(rank)}}
+	if k.Ino == 0 {
+		x.If.NoneMatch = object.Any
+	}
+	return x
+}
+
 func (s *sweep) remove(list []objects.Removal) error {
 	if err := s.checkRules(); err != nil {
 		return err
@@ -137,7 +188,7 @@ func (s *sweep) remove(list []objects.Removal) error {
 			s.metrics.expired.Inc()
 		case !rpc.IsVerdict(err):
 			return err
-		case !errors.Is(err, dfs.ENOENT) && !errors.Is(err, object.Unmet):
+		case !errors.Is(err, dfs.ENOENT) && !errors.Is(err, object.Unmet) && !errors.Is(err, object.Locked):
 			s.refused = cmp.Or(s.refused, fmt.Errorf("%q: %w", list[i].Key, err))
 		}
 	}

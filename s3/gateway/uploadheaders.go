@@ -10,9 +10,9 @@ import (
 // Only the first request of a multipart upload has the headers of the object. A policy that demands one, such as an ACL, would
 // stop each part. So the upload keeps them, and its later requests count with them.
 
-// uploadHeaders are those that a policy can compare, and that a part does not repeat.
+// uploadHeaders are those that a policy or the completion needs, and that a part does not repeat.
 var uploadHeaders = strings.Fields(`x-amz-acl x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp
-	x-amz-storage-class`)
+	x-amz-storage-class x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold`)
 
 // withUploadHeaders adds them to the xattrs of a new upload.
 func (r *request) withUploadHeaders(list []object.Xattr) []object.Xattr {

@@ -21,6 +21,7 @@ import (
 
 	"dfs/internal/health"
 	"dfs/internal/loopback"
+	"dfs/meta/versions"
 	"dfs/test/s3client"
 )
 
@@ -127,6 +128,17 @@ func TestS3LosesNoAnsweredWrite(t *testing.T) {
 	var answered sync.Map
 	var wg sync.WaitGroup
 	const writes = 60
+	must(t, client.Put("vault", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"))
+	var versions sync.Map
+	wg.Go(func() {
+		for n := 0; ; n++ {
+			h, err := client.Do(io.Discard, http.MethodPut, "vault/k", fmt.Append(nil, n))
+			if err != nil {
+				return
+			}
+			versions.Store(h.Get("X-Amz-Version-Id"), fmt.Sprint(n))
+		}
+	})
 	for range 4 {
 		wg.Go(func() {
 			for n := begun.Add(1); client.Put(fmt.Sprint("box/", n), contents(n)) == nil; n = begun.Add(1) {
@@ -149,6 +161,11 @@ func TestS3LosesNoAnsweredWrite(t *testing.T) {
 	must(t, cmp.Or(c.startAll(), c.waitHealthy(healthyTimeout)))
 	serveS3(t, p)
 	client = clientOfS3(p)
+	for id, want := range versions.Range {
+		if got, err := client.Get(fmt.Sprint("vault/k?versionId=", id)); string(got) != want {
+			t.Errorf("version %s has %q, %v", want, got, err)
+		}
+	}
 	for n := range begun.Load() + 1 {
 		got, err := client.Get(fmt.Sprint("box/", n))
 		if _, promised := answered.Load(n); err == nil && !bytes.Equal(got, contents(n)) || err != nil && (promised || !strings.Contains(err.Error(), "NoSuchKey")) {
@@ -264,4 +281,22 @@ func TestS3AndAMountShareABucket(t *testing.T) {
 	must(t, err)
 	command(t, box, "sh", "-exc", `test -z "$(ls -A)"; test -d .s3-uploads; touch .s3-own`)
 	c.says(t, 1, "s3-own: its name is reserved", "s3", "bucket", "omitted", box)
+
+	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	var versions []string
+	for i := range 5 {
+		key := fmt.Sprint("box/d/", i)
+		h, err := client.Do(io.Discard, http.MethodPut, key, bytes.Repeat([]byte("kept"), 4096))
+		must(t, err)
+		versions = append(versions, key+"?versionId="+h.Get("X-Amz-Version-Id"))
+	}
+	command(t, box, "sh", "-exc", `echo >>d/0; echo >d/1; fallocate -p -l 8192 d/2; sed -i s/k/x/ d/3; mv d e; echo young >e/5; rm -r e`)
+	for _, target := range versions {
+		if text, err := client.Get(target); bytes.Count(text, []byte("kept")) != 4096 || len(text) != 4*4096 {
+			t.Errorf("%s has %d bytes, %v", target, len(text), err)
+		}
+	}
+	if text, err := client.Get("box?versions&prefix=e/5"); !bytes.Contains(text, []byte("<Size>6<")) || !bytes.Contains(text, []byte("<DeleteMarker>")) {
+		t.Errorf("a removed file has left %s, %v", text, err)
+	}
 }

@@ -155,7 +155,7 @@ func (h *Changer) Remove(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return nil
 		}
 		n := l.Inode(ino)
-		if n == nil || n.Attr.IsDir() != isDir || n.Attr.Nlink == 0 || !After(at, dir, n) || !Admits(ctx, dir, &n.Attr) {
+		if n == nil || n.Attr.IsDir() != isDir || isDir && l.Folder(ino) == nil || n.Attr.Nlink == 0 || !After(at, dir, n) || !Admits(ctx, dir, &n.Attr) {
 			return nil
 		}
 		op := &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}}

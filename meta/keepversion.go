@@ -1,0 +1,208 @@
+package meta
+
+import (
+	"cmp"
+	"strings"
+
+	"dfs"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
+)
+
+// This file keeps the versions of S3 when any command changes or removes a file. So no such command has to know of locks.
+
+// vacated is a key whose file has lost its name.
+type vacated struct {
+	*versions.Key
+	dir  *row.Inode
+	part string
+}
+
+// vacate notes that a file is about to lose a name, and returns its key; nil if that has no versions.
+func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
+	if dir.S3.Versions.Bucket == 0 || !in.IsFile() {
+		return nil, nil
+	}
+	part, ok := versions.PartOf(name, in)
+	k, err := versions.At(tx.t, dir, part)
+	if !ok || k == nil {
+		return nil, err
+	}
+	tx.vacated = append(tx.vacated, vacated{k, dir, part})
+	return k, nil
+}
+
+// markVacated ends each command. A key with old versions that has got no other file gets a delete marker.
+func (tx *tx) markVacated() error {
+	for _, x := range tx.vacated {
+		found, err := (&KeyReader{V: tx.v, Inode: tx.anyInode}).occupants(x.dir, x.part)
+		newest, rowErr := x.Newest(1)
+		if err = cmp.Or(err, rowErr); err == nil && (found.object == nil || found.object.IsDir()) && len(newest) > 0 && newest[0].Ino != 0 {
+			_, err = tx.addMarker(x.Key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (tx *tx) addMarker(k *versions.Key) (_ Reply, err error) {
+	o := &row.OldVersion{UID: tx.c.Cred.UID}
+	if k.Status == object.Suspended {
+		o.ID, err = object.NullVersion, tx.dropNull(k)
+	}
+	err = cmp.Or(err, k.Push(tx.t, o, tx.c.Time))
+	return Reply{Copied: uint64(o.ID | object.MarkerBit)}, err
+}
+
+// dropNull makes way for the next null version. A bucket with locks cannot be suspended.
+func (tx *tx) dropNull(k *versions.Key) error {
+	p, err := k.Pick(object.NullVersion, nil, 0, tx.anyInode)
+	if err != nil {
+		return FailureOf(err)
+	}
+	return cmp.Or(k.Drop(tx.t, p.Old), tx.freeVersion(p.In))
+}
+
+// freeVersion makes an old version an orphan. It may be nil.
+func (tx *tx) freeVersion(in *row.Inode) error {
+	if in == nil {
+		return nil
+	}
+	in.S3.Versions, in.Dirty = row.VersionMarks{}, true
+	return tx.orphan(in.Ino)
+}
+
+// anyInode is tx.inode without the limit of the session, which must not stop a command halfway.
+func (tx *tx) anyInode(ino dfs.Ino) (*row.Inode, error) {
+	defer func(t *row.Tally) { tx.tally = t }(tx.tally)
+	tx.tally = nil
+	return tx.inode(ino)
+}
+
+// keepUnlinked comes before a file loses a name. It reports whether the inode itself has become an old version.
+func (tx *tx) keepUnlinked(in, dir *row.Inode, name string) (bool, error) {
+	k, err := tx.vacate(in, dir, name)
+	if k == nil || !k.Keeps(in) {
+		return false, err
+	}
+	return in.Nlink == 1, tx.pushVersion(k, in, in.Nlink > 1)
+}
+
+func (tx *tx) pushVersion(k *versions.Key, in *row.Inode, copies bool) (err error) {
+	o := &row.OldVersion{ID: versions.IDOf(k.VersionRule, in), UID: in.UID}
+	if !copies {
+		tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
+	} else if in, err = tx.copyVersion(in); err != nil {
+		return err
+	}
+	o.Ino = in.Ino
+	err = k.Push(tx.t, o, tx.c.Time)
+	in.S3.Versions.Bucket, in.S3.Versions.Key, in.S3.Versions.ID = k.Bucket, k.Text, o.ID
+	return err
+}
+
+// copyVersion makes a file without a name that shares the extents of another one, and has its ETag.
+func (tx *tx) copyVersion(from *row.Inode) (*row.Inode, error) {
+	ino, err := tx.nextIno()
+	digest, digestErr := (&KeyReader{V: tx.v}).Digest(from)
+	extents, extentsErr := tx.v.clipped(from, 0, from.Size)
+	in := &row.Inode{Attr: from.Attr, S3: from.S3}
+	in.Ino, in.Nlink, in.Size, in.Alloc, in.XattrBytes, in.S3.Digest, in.S3.DigestRow = ino, 0, 0, 0, 0, digest, false
+	tx.created(in)
+	if err = cmp.Or(err, digestErr, extentsErr, tx.copyXattrs(tx.v, from, in), tx.fill(in, extents)); digest.ETag == "" {
+		in.S3.Digest.ETag, err = object.ETagOf(&from.Attr, digest), cmp.Or(err, tx.dropDataXattrs(in, dataXattrs[:]...))
+	}
+	in.Size = from.Size
+	return in, err
+}
+
+// keepVersion comes before a file changes in place, once nothing can refuse the command. A copy takes over its id and lock.
+func (tx *tx) keepVersion(in *row.Inode) error {
+	if m := in.S3.Versions; in.IsOldVersion() { // a program still has it open
+		k := &versions.Key{Rows: tx.t, Bucket: m.Bucket, Text: m.Key}
+		o, err := k.Find(m.ID)
+		if o == nil {
+			return err
+		}
+		kept, err := tx.copyVersion(in)
+		o.Ino = kept.Ino
+		return cmp.Or(err, k.Put(tx.t, o), tx.freeVersion(in))
+	}
+	list, err := versions.Of(tx.t, in)
+	for _, k := range list {
+		if err == nil && k.Keeps(in) {
+			err = tx.pushVersion(k, in, true)
+			in.Dirty = true
+		}
+	}
+	if len(list) > 0 && list[0].Keeps(in) {
+		in.S3.Versions = row.VersionMarks{ID: tx.newVersionID(in)}
+	}
+	return err
+}
+
+func (tx *tx) newVersionID(in *row.Inode) object.VersionID {
+	return object.NewVersionID(tx.c.Time, uint64(in.Ino), ^in.Change)
+}
+
+// isSettled reports whether S3 has written a file or fixed its id. Other files keep no version at each write or rename: a
+// database would make millions.
+func isSettled(in *row.Inode) bool {
+	return in.IsFile() && (in.S3.Digest.ETag != "" || in.S3.Versions.ID != 0)
+}
+
+// keepBytes comes before a change of a file's bytes. all says that none of them stays.
+func (tx *tx) keepBytes(in *row.Inode, all bool) (err error) {
+	var copied object.Digest
+	if in.S3.DigestRow && in.Written != 0 {
+		copied, err = (&KeyReader{V: tx.v}).Digest(in)
+	}
+	if all || isSettled(in) || copied.ETag != "" {
+		err = cmp.Or(err, tx.keepVersion(in))
+		in.S3.Versions = row.VersionMarks{}
+	}
+	return err
+}
+
+// keepNamed comes before a file gets another name. A restore only renames the copy that it has just made.
+func (tx *tx) keepNamed(in *row.Inode) error {
+	if !isSettled(in) || tx.tally == nil && in.S3.Versions.ID == 0 {
+		return nil
+	}
+	return tx.keepVersion(in)
+}
+
+// keepLabels comes before a change of an extended attribute. A lock covers all of S3's, except tags and the ACL.
+func (tx *tx) keepLabels(in *row.Inode, name string) error {
+	if in.S3.Versions.Lock == (object.Lock{}) || !strings.HasPrefix(name, object.XattrPrefix) || name == grantsXattr || name == object.XattrPrefix+"tags" {
+		return nil
+	}
+	return tx.keepVersion(in)
+}
+
+// enterVersions follows a new name. A folder takes the mark of its parent. An object from elsewhere must not be a second null version.
+func (tx *tx) enterVersions(in, dir *row.Inode) {
+	m, bucket := &in.S3.Versions, dir.S3.Versions.Bucket
+	if in.IsDir() && m.Bucket != in.Ino && !in.S3.Uploads {
+		if m.Bucket = bucket; bucket != 0 {
+			in.Flags |= dfs.FlagAside // for the reply
+		}
+	}
+	switch tx.c.Op.(type) {
+	case *Rename, *Link, *Untrash:
+		if bucket != 0 && m.ID <= object.NullVersion && isSettled(in) {
+			m.ID = tx.newVersionID(in)
+		}
+	}
+}
+
+// mayMoveKeys refuses the rename of a folder that would change keys with versions, so that mv(1) copies its files.
+func mayMoveKeys(in, from, to *row.Inode) error {
+	if in.IsDir() && (in.Size > 0 || in.S3.Versions.Bucket == in.Ino) && from.S3.Versions.Bucket|to.S3.Versions.Bucket != 0 {
+		return dfs.EXDEV
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package keys
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
+)
+
+// Rule returns how the bucket keeps versions; nil if it has none. Snapshots and uploads have none.
+func (k *Bucket) Rule() *row.VersionRule {
+	if k.slot != 0 || k.Uploads {
+		return nil
+	}
+	return k.top.S3.Versions.Rule
+}
+
+func (k *Bucket) idOf(in *row.Inode) object.VersionID {
+	if k.Rule() == nil || in == nil {
+		return 0
+	}
+	return versions.IDOf(k.Rule(), in)
+}
+
+// Pick finds a version of the key at the end of a way. With 0 it is the object, or the delete marker in its place.
+func (k *Bucket) Pick(w *Way, id object.VersionID) (p versions.Picked, lostGate bool, err error) {
+	if k.Rule() == nil && id > object.NullVersion {
+		return p, false, dfs.ENOENT
+	}
+	current, err := k.Object(&w.Way)
+	if err != nil || k.Rule() == nil || id == 0 && current != nil {
+		return versions.Picked{ID: k.idOf(current), In: current}, false, err
+	}
+	key, err := versions.At(k.V.Rows, w.Dir, w.Key)
+	if key == nil {
+		return p, false, orVerdict(err, dfs.ENOENT)
+	}
+	if p, err = key.Pick(id, current, k.Cred.UID, k.Inode); id == 0 && p.In != nil { // a mount has hidden the file from S3
+		return versions.Picked{}, false, dfs.ENOENT
+	}
+	return p, p.Old != nil && key.LostGate(p.Old), err
+}
+
+// ListVersions is List with the old versions and delete markers of each key, the newest first.
+func (k *Bucket) ListVersions(q Query) (Page, error) {
+	if k.Rule() == nil || q.Limit == 0 {
+		q.AfterVersion = 0
+		return k.List(q)
+	}
+	l := &versionLister{lister: lister{Bucket: k, q: q}}
+	err := l.resume()
+	wider := l.q
+	wider.Limit++
+	current, listErr := k.List(wider)
+	if err = cmp.Or(err, listErr); err != nil || current.Unordered != 0 {
+		return current, err
+	}
+	for files := current.Keys; len(l.page.Keys) <= q.Limit; {
+		x, err := l.peek()
+		switch {
+		case err != nil:
+			return l.page, err
+		case len(files) > 0 && (x == nil || files[0].Key <= x.Key):
+			x, files = &files[0], files[1:]
+		case x == nil || current.Next != "" && x.Key > current.Next:
+			l.page.Next = current.Next
+			return l.page, nil
+		default:
+			x.Old, l.rows = x.Key == l.last, l.rows[1:]
+		}
+		if l.page.Keys, l.last = append(l.page.Keys, *x), x.Key; x.Ino == 0 && x.Version == 0 {
+			l.jump(x.Key + "\xff")
+		}
+	}
+	l.page.Keys = l.page.Keys[:q.Limit]
+	last := l.page.Keys[q.Limit-1:]
+	err = k.Describe(last)
+	l.page.Next, l.page.NextVersion = last[0].Key, last[0].Version
+	return l.page, err
+}
+
+// versionLister reads the rows of a page. Its field from is the position behind them.
+type versionLister struct {
+	lister
+	rows   []*row.OldVersion
+	ended  bool
+	last   string        // the key that was listed last
+	folder string        // of the last row
+	at     *versions.Key // in that folder
+}
+
+// rowsAhead is how many rows one search reads. A delimiter may pass over them.
+const rowsAhead = 64
+
+// resume finds the beginning of the page. If a client has removed the last version of the page before, the key begins again.
+func (l *versionLister) resume() error {
+	q := &l.q
+	if q.AfterVersion == 0 || l.common(q.After) != "" {
+		if q.After != "" {
+			l.pass(q.After)
+		}
+		return nil
+	}
+	var p versions.Picked
+	w, err := l.Way(q.After)
+	if l.from = q.After; err == nil {
+		p, _, err = l.Pick(&w, q.AfterVersion)
+	}
+	if err != nil {
+		return meta.FailureOf(err)
+	}
+	if q.AfterVersion, l.last = 0, q.After; p.Old != nil {
+		l.from = versions.Position(q.After, p.Old.Number)
+	}
+	return nil
+}
+
+// jump passes over the rows with smaller keys.
+func (l *versionLister) jump(key string) {
+	l.from, l.rows = max(l.from, key), slices.DeleteFunc(l.rows, func(o *row.OldVersion) bool { return o.Key < key })
+}
+
+// peek returns the next row that the user may know of, or its common prefix; nil at the end.
+func (l *versionLister) peek() (_ *Listed, err error) {
+	for {
+		if len(l.rows) == 0 && !l.ended {
+			l.rows, err = versions.Scan(l.V.Rows, l.Folder, l.q.Prefix, l.from, rowsAhead)
+			if l.ended = len(l.rows) < rowsAhead; !l.ended {
+				l.from = versions.Position(l.rows[rowsAhead-1].Key, l.rows[rowsAhead-1].Number)
+			}
+		}
+		if err != nil || len(l.rows) == 0 {
+			return nil, err
+		}
+		o := l.rows[0]
+		if folder := o.Key[:strings.LastIndexByte(o.Key, '/')+1]; l.at == nil || folder != l.folder {
+			if err := l.enter(folder); err != nil {
+				return nil, err
+			}
+		}
+		switch common := l.common(o.Key); {
+		case l.at == nil:
+			l.jump(l.folder + "\xff")
+		case !l.at.Admits(o, l.Cred.UID) || l.ByACL && l.at.LostGate(o):
+			l.rows = l.rows[1:]
+		case common != "":
+			return &Listed{Key: common}, nil
+		default:
+			return &Listed{Key: o.Key, Ino: o.Ino, Version: o.ID, Mtime: o.Time, Since: o.Time, UID: o.UID}, nil
+		}
+	}
+}
+
+// enter leaves the field at nil unless the user may list the folders below the prefix that still exist.
+func (l *versionLister) enter(folder string) error {
+	w, err := l.Way(folder)
+	for _, dir := range w.Folders[min(strings.Count(l.q.Prefix, "/"), len(w.Folders)):] {
+		err = cmp.Or(err, l.May(dir, meta.MayRead))
+	}
+	if l.folder, l.at = folder, nil; err == nil {
+		l.at, err = versions.At(l.V.Rows, w.Dir, w.Key)
+	}
+	return meta.FailureOf(err)
+}

@@ -1,0 +1,179 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
+)
+
+// PutVersioning marks folders as those of a bucket with versions, and tells files their names. Without entries it sets the
+// Status, or with Locks the rest. With neither, it ends the versioning of a folder if that is empty.
+type PutVersioning struct {
+	Bucket  dfs.Ino
+	Entries []Entrance // that of the bucket needs no name
+	object.Versioning
+}
+
+func (o *PutVersioning) apply(tx *tx) (Reply, error) {
+	top, err := tx.dir(o.Bucket)
+	if err = cmp.Or(err, tx.needOwn()); err != nil {
+		return Reply{}, err
+	}
+	m, next := &top.S3.Versions, row.VersionRule{First: tx.c.Time}
+	if m.Rule != nil {
+		next = *m.Rule
+	}
+	switch tx.change(top); {
+	case m.Bucket != o.Bucket && (m.Bucket != 0 || len(o.Entries) == 0):
+		return Reply{}, object.Nested
+	case len(o.Entries) > 0:
+		m.Bucket = o.Bucket
+		return Reply{}, cmp.Or(o.mark(tx), tx.listProtected(top.Ino, true))
+	case o.Versioning == object.Versioning{}:
+		if err = versions.CheckEmpty(tx.t, top); err == nil && top.Size == 0 {
+			*m = row.VersionMarks{}
+			err = tx.listProtected(top.Ino, IsProtected(top))
+		}
+		return Reply{}, err
+	case o.Status != 0 && o.Status != next.Status:
+		next.Status, next.Last = o.Status, tx.c.Time
+	}
+	if o.Locks {
+		next.Locks, next.Mode, next.Days, next.Years = true, o.Mode, o.Days, o.Years
+	}
+	if m.Rule = &next; next.Status != object.Enabled && (next.Locks || next.Status != object.Suspended) {
+		return Reply{}, object.NoLocks
+	}
+	return Reply{}, nil
+}
+
+func (o *PutVersioning) mark(tx *tx) error {
+	for _, e := range o.Entries {
+		b, err := tx.v.Bucket(e.Folder, e.Name)
+		in, rowErr := tx.inode(e.Ino)
+		if err = cmp.Or(err, rowErr); err != nil {
+			return err
+		} else if in == nil || !b.leadsTo(e.Ino) {
+			continue
+		}
+		in.AddBacklink(b.backlink())
+		if in.Dirty, in.InPlace = true, !in.IsDir(); in.IsDir() {
+			in.S3.Versions.Bucket = cmp.Or(in.S3.Versions.Bucket, o.Bucket)
+			tx.change(in)
+		}
+	}
+	return nil
+}
+
+// stamp makes the file of a Publish the current version. k may be nil.
+func (o *Publish) stamp(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
+	rep, err := o.label(tx, in)
+	if tx.vacated = nil; k == nil || in.IsDir() {
+		return rep, err
+	}
+	m := row.VersionMarks{ID: tx.newVersionID(in), Lock: k.WithDefault(o.Lock, tx.c.Time)}
+	if k.Status == object.Suspended {
+		m.ID, err = object.NullVersion, cmp.Or(err, tx.dropNull(k))
+	} else if m.Lock.Mode != 0 {
+		m.LockedAt = tx.c.Time.Sec
+	}
+	in.S3.Versions, rep.Copied = m, uint64(m.ID)
+	return rep, err
+}
+
+// removeVersion is the only way in which a version with a lock can end.
+func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key, current *row.Inode) (Reply, error) {
+	p, err := k.Pick(o.Pick.Version, current, r.Cred.UID, tx.inode)
+	if err != nil {
+		return Reply{}, err
+	}
+	rep, victim := Reply{Copied: uint64(p.ID)}, p.In
+	if victim == nil {
+		rep.Copied, victim = uint64(p.ID|object.MarkerBit), &row.Inode{Attr: dfs.Attr{UID: p.Old.UID}}
+	}
+	err = cmp.Or(r.V.mayRemove(r.Cred, w.Dir, victim), r.mayReplace(&occupants{object: p.In}, &o.If), k.CheckRank(&p, current != nil, o.If.Rank), victim.S3.Versions.Lock.MayRemove(o.Pick))
+	switch {
+	case err != nil:
+	case p.Next != nil && o.If.NoneMatch == object.Any: // a lifecycle rule must bring nothing back
+		err = object.Unmet
+	case p.Next != nil:
+		err = o.revive(tx, r, w, k, &p)
+	case p.Old == nil:
+		tx.doomed = p.In
+		err = o.removeKey(tx, r, w)
+	}
+	if err == nil && p.Old != nil {
+		err = cmp.Or(k.Drop(tx.t, p.Old), tx.freeVersion(p.In))
+	}
+	return rep, err
+}
+
+// revive gives the key its next version as its file, with the folders that it needs.
+func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked *versions.Picked) error {
+	p, err := r.planPublish(w.Dir, &w.Spot, &object.Condition{})
+	in, rowErr := tx.stale(picked.Next.Ino)
+	if err = cmp.Or(err, rowErr); err != nil || in.Ino != o.Next {
+		return orVerdict(err, object.Moved)
+	} else if !k.Admits(picked.Next, r.Cred.UID) {
+		return dfs.EACCES
+	}
+	dir, part, maker := w.Dir, w.Key, &Publish{Umask: o.Umask}
+	if root(r.Cred) {
+		p.heir = in
+	}
+	if w.Deep() {
+		if dir, part, err = maker.makeFolders(tx, w, &p); err != nil {
+			return err
+		}
+		p.free = object.Name(part)
+	}
+	if k.LostGate(picked.Next) { // else the file would get new readers
+		in.Mode &^= groupAndOthers
+		err = tx.chmodACL(in)
+	}
+	tx.doomed, in.Nlink, in.Area, in.S3.Versions.Bucket, in.S3.Versions.Key = picked.In, 1, dir.Area, 0, ""
+	tx.keeper.noteNamed(in)
+	tx.change(in)
+	return cmp.Or(err, k.Drop(tx.t, picked.Next), tx.dropKeys(dir, p.files...), tx.putName(dir, occupant{p.free, in}, part))
+}
+
+// Amend sets the retention or the legal hold of a version.
+type Amend struct {
+	Spot
+	Pick                    object.Pick
+	Lock                    object.Lock
+	SetsRetention, SetsHold bool
+}
+
+func (o *Amend) apply(tx *tx) (Reply, error) {
+	r, w, err := tx.reach(o.Spot)
+	if err != nil {
+		return Reply{}, err
+	}
+	k, current, err := r.Versions(&w)
+	if err != nil || k == nil || !k.Locks {
+		return Reply{}, orVerdict(err, object.NoLocks)
+	}
+	p, err := k.Pick(o.Pick.Version, current, r.Cred.UID, tx.inode)
+	if err != nil || p.In == nil {
+		return Reply{}, orVerdict(err, dfs.ENOENT)
+	} else if p.Old == nil && (p.In.Nlink > 1 || len(p.In.Backlinks) == 0) { // a folder, or a file that may not know its key
+		return Reply{}, dfs.EMLINK
+	} else if !Owns(p.In, r.Cred) {
+		err = tx.v.May(p.In, r.Cred, MayWrite)
+	}
+	m := &p.In.S3.Versions
+	if o.SetsRetention {
+		if err = cmp.Or(err, m.Lock.MayRetain(o.Lock, o.Pick)); m.Lock.Mode == 0 || m.Lock.Until == o.Pick.Lapsed {
+			m.LockedAt = tx.c.Time.Sec
+		}
+		m.Lock.Mode, m.Lock.Until = o.Lock.Mode, o.Lock.Until
+	}
+	if m.ID, p.In.Dirty = p.ID, true; o.SetsHold {
+		m.Lock.Hold = o.Lock.Hold
+	}
+	return Reply{}, err
+}

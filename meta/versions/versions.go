@@ -1,0 +1,268 @@
+// Package versions keeps the rows with the old versions and delete markers of S3, and finds the key of a file. It is pure.
+//
+// The current version of a key is its file. If it has none, its newest row is a delete marker. docs/internals/s3.md explains the whole.
+package versions
+
+import (
+	"cmp"
+	"slices"
+
+	"dfs"
+	"dfs/meta/row"
+	"dfs/object"
+)
+
+// Reader is a part of meta.Reader.
+type Reader interface {
+	Get(key []byte) ([]byte, error)
+	Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error
+}
+
+// Writer is a part of meta.Table.
+type Writer interface {
+	Set(k, v []byte) error
+	Delete(k []byte) error
+}
+
+// Key is a key in a bucket with versions.
+type Key struct {
+	*row.VersionRule
+	Rows   Reader
+	Bucket dfs.Ino
+	Text   string
+	Gate   dfs.Ino // see row.OldVersion
+
+	folders []dfs.Ino // of the key, as far as they exist
+}
+
+func inode(r Reader, ino dfs.Ino) (*row.Inode, error) {
+	b, err := r.Get(row.Key1(row.KindInode, uint64(ino)))
+	if b == nil {
+		return nil, err
+	}
+	return row.DecodeInode(ino, b)
+}
+
+// partAt returns the part of keys that a backlink leads to.
+func partAt(r Reader, in *row.Inode, p row.Backlink) (part string, ok bool, err error) {
+	b, err := r.Get(row.Key2(row.KindDentry, uint64(p.Folder), p.Hash))
+	if b == nil {
+		return "", false, err
+	}
+	list, err := row.DecodeDentries(b)
+	if i := slices.IndexFunc(list, func(e row.Dentry) bool { return e.Ino == in.Ino }); i >= 0 {
+		part, ok = PartOf(list[i].Name, in)
+	}
+	return part, ok, err
+}
+
+// PartOf is object.PartOf, and also false for an object that a file has replaced.
+func PartOf(name string, in *row.Inode) (part string, ok bool) {
+	part, ok = object.PartOf(name, in.Type(), in.S3.Long)
+	return part, ok && (!in.S3.Outdone || name == part)
+}
+
+// At returns the key that continues in a folder with some text; nil if that has no versions.
+func At(r Reader, dir *row.Inode, rest string) (*Key, error) {
+	if dir.S3.Versions.Bucket == 0 {
+		return nil, nil
+	}
+	k := &Key{Rows: r, Bucket: dir.S3.Versions.Bucket, Text: rest}
+	for dir.Ino != k.Bucket && len(k.Text) <= object.KeyMax && len(dir.Backlinks) > 0 {
+		part, ok, err := partAt(r, dir, dir.Backlinks[len(dir.Backlinks)-1])
+		parent, parentErr := inode(r, dir.Parent)
+		if err = cmp.Or(err, parentErr); err != nil || !ok || parent == nil {
+			return nil, err
+		}
+		if k.Gate == 0 && isGate(dir, parent) {
+			k.Gate = dir.Ino
+		}
+		k.Text, k.folders, dir = part+k.Text, append(k.folders, dir.Ino), parent
+	}
+	if k.VersionRule = dir.S3.Versions.Rule; k.VersionRule == nil || len(k.Text) > object.KeyMax {
+		return nil, nil
+	}
+	return k, nil
+}
+
+// isGate reports whether a folder may keep out a user whom its parent lets in.
+func isGate(dir, parent *row.Inode) bool {
+	inherited := dir.S3.Implied && !dir.S3.Kept && dir.Mode == parent.Mode && dir.GID == parent.GID && dir.Flags&dfs.FlagAccessACL == parent.Flags&dfs.FlagAccessACL
+	return !inherited && (dir.Mode&0o055 != 0o055 || dir.Flags&dfs.FlagAccessACL != 0)
+}
+
+// Of returns the keys with versions that a file has.
+func Of(r Reader, in *row.Inode) (list []*Key, _ error) {
+	for _, p := range in.Backlinks {
+		dir, err := inode(r, p.Folder)
+		if err != nil {
+			return nil, err
+		} else if dir == nil || dir.S3.Versions.Bucket == 0 {
+			continue
+		}
+		part, ok, err := partAt(r, in, p)
+		k, keyErr := At(r, dir, part)
+		if err = cmp.Or(err, keyErr); err != nil {
+			return nil, err
+		} else if ok && k != nil && k.Text != "" {
+			list = append(list, k)
+		}
+	}
+	return list, nil
+}
+
+// IDOf returns the id of an object. For a file from a mount it changes with the bytes.
+func IDOf(rule *row.VersionRule, in *row.Inode) object.VersionID {
+	switch {
+	case in.S3.Versions.ID != 0:
+		return in.S3.Versions.ID
+	case in.IsDir(), in.S3.Digest.ETag != "" && in.Btime.Compare(rule.First) < 0:
+		return object.NullVersion
+	}
+	return object.NewVersionID(in.Btime, uint64(in.Ino), in.Written)
+}
+
+// Keeps reports whether a file stays as an old version. While versioning is suspended, only those from before do.
+func (k *Key) Keeps(in *row.Inode) bool {
+	return k.Text != "" && (k.Status == object.Enabled || IDOf(k.VersionRule, in) != object.NullVersion && (in.S3.Versions.ID != 0 || in.Ctime.Compare(k.Last) < 0))
+}
+
+// LostGate reports whether the folder is gone that kept some users from a version.
+func (k *Key) LostGate(o *row.OldVersion) bool {
+	return o.Gate != 0 && !slices.Contains(k.folders, o.Gate)
+}
+
+// Admits reports whether a user who can reach the key may know of a version.
+func (k *Key) Admits(o *row.OldVersion, uid uint32) bool {
+	return uid == 0 || uid == o.UID || !k.LostGate(o)
+}
+
+// Position returns where the versions of a key begin whose numbers are below n.
+func Position(key string, n uint64) string { return string(row.VersionKey(0, 0, key, ^n)[9:]) + "\x00" }
+
+// Scan returns at most limit rows of a bucket whose keys have a prefix, from a key or Position on.
+func Scan(r Reader, bucket dfs.Ino, prefix, from string, limit int) (list []*row.OldVersion, err error) {
+	all, end := string(row.Key1(row.KindVersion, uint64(bucket))), prefix+"\xff\xff\xff\xff\xff\xff\xff\xff\xff"
+	if from >= end {
+		return nil, nil
+	}
+	err = r.Scan([]byte(all+max(prefix, from)), []byte(all+end), func(k, b []byte) (bool, error) {
+		o, err := row.DecodeOldVersion(k, b)
+		if err == nil {
+			list = append(list, o)
+		}
+		return len(list) < limit, err
+	})
+	return list, err
+}
+
+// CheckEmpty fails with ENOTEMPTY for the folder of a bucket that has old versions or delete markers.
+func CheckEmpty(r Reader, dir *row.Inode) error {
+	if dir == nil || dir.S3.Versions.Rule == nil {
+		return nil
+	}
+	list, err := Scan(r, dir.Ino, "", "", 1)
+	if len(list) > 0 {
+		return dfs.ENOTEMPTY
+	}
+	return err
+}
+
+// Newest returns the first rows of the key.
+func (k *Key) Newest(limit int) ([]*row.OldVersion, error) {
+	return Scan(k.Rows, k.Bucket, k.Text+"\x00", "", limit)
+}
+
+func (k *Key) rowKey(number uint64) []byte {
+	return row.VersionKey(row.KindVersion, k.Bucket, k.Text, ^number)
+}
+
+func (k *Key) idKey(id object.VersionID) []byte {
+	return row.VersionKey(row.KindVersionID, k.Bucket, k.Text, uint64(id))
+}
+
+// Find returns the row with an id, or nil.
+func (k *Key) Find(id object.VersionID) (*row.OldVersion, error) {
+	b, err := k.Rows.Get(k.idKey(id))
+	if b == nil {
+		return nil, err
+	}
+	number, err := row.DecodeNumber("id of a version", b)
+	if err == nil {
+		b, err = k.Rows.Get(k.rowKey(number))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return row.DecodeOldVersion(k.rowKey(number), b)
+}
+
+// Push adds the newest row of the key. It gives the row a new id if that has none, or one that is taken.
+func (k *Key) Push(w Writer, o *row.OldVersion, now dfs.Time) error {
+	newest, err := k.Newest(1)
+	if o.Number, o.Time, o.Gate = 1, now.Sec, k.Gate; len(newest) > 0 {
+		o.Number += newest[0].Number
+	}
+	taken, findErr := k.Find(o.ID)
+	if o.ID == 0 || taken != nil {
+		o.ID = object.NewVersionID(now, 0, o.Number)
+	}
+	return cmp.Or(err, findErr, k.Put(w, o))
+}
+
+// Put writes a row.
+func (k *Key) Put(w Writer, o *row.OldVersion) error {
+	return cmp.Or(w.Set(k.rowKey(o.Number), o.Encode(nil)), w.Set(k.idKey(o.ID), row.EncodeNumber(nil, o.Number)))
+}
+
+// Drop removes a row.
+func (k *Key) Drop(w Writer, o *row.OldVersion) error {
+	return cmp.Or(w.Delete(k.rowKey(o.Number)), w.Delete(k.idKey(o.ID)))
+}
+
+// Picked is one version of a key.
+type Picked struct {
+	ID   object.VersionID
+	In   *row.Inode      // nil: a delete marker
+	Old  *row.OldVersion // nil: it is the key's file
+	Next *row.OldVersion // the version that becomes the key's file if this one goes; nil: none does
+}
+
+// Pick finds a version for a user, or with 0 the newest. current is the key's object, or nil. It fails with ENOENT.
+func (k *Key) Pick(id object.VersionID, current *row.Inode, uid uint32, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
+	newest, err := k.Newest(2)
+	if current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
+		p.ID, p.In = IDOf(k.VersionRule, current), current
+	} else if err == nil {
+		if id == 0 && len(newest) > 0 {
+			id = newest[0].ID
+		}
+		if p.Old, err = k.Find(id); err != nil || p.Old == nil || !k.Admits(p.Old, uid) {
+			return Picked{}, cmp.Or(err, error(dfs.ENOENT))
+		}
+		if p.ID = id; p.Old.Ino != 0 {
+			p.In, err = read(p.Old.Ino)
+		}
+		if current != nil || newest[0].ID != id {
+			return p, err
+		}
+		newest = newest[1:]
+	}
+	if len(newest) > 0 && newest[0].Ino != 0 {
+		p.Next = newest[0]
+	}
+	return p, err
+}
+
+// CheckRank fails with object.Unmet unless the key has at least so many newer versions than one.
+func (k *Key) CheckRank(p *Picked, hasFile bool, rank uint32) error {
+	if rank == 0 {
+		return nil
+	}
+	newest, err := k.Newest(int(rank))
+	newer := slices.IndexFunc(newest, func(o *row.OldVersion) bool { return o.ID == p.ID })
+	if p.Old == nil || newer >= 0 && (!hasFile || newer+1 < int(rank)) {
+		return cmp.Or(err, error(object.Unmet))
+	}
+	return err
+}

@@ -1,0 +1,231 @@
+package gateway
+
+import (
+	"cmp"
+	"encoding/xml"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/versity/versitygw/s3err"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// The masters enforce locks. This file only reads and writes S3's forms of them.
+
+const (
+	modeHeader  = "X-Amz-Object-Lock-Mode"
+	untilHeader = "X-Amz-Object-Lock-Retain-Until-Date"
+	holdHeader  = "X-Amz-Object-Lock-Legal-Hold"
+)
+
+const yearsMax = 100 // of a default retention
+
+var (
+	modeNames = []string{object.Governance: "GOVERNANCE", object.Compliance: "COMPLIANCE"}
+	holdNames = map[bool]string{false: "OFF", true: "ON"}
+)
+
+func untilText(l *metapb.ObjectLock) string {
+	return time.UnixMilli(l.Until).UTC().Format(time.RFC3339Nano)
+}
+
+// lockConfig is the document of a bucket.
+type lockConfig struct {
+	XMLName           xml.Name `xml:"ObjectLockConfiguration"`
+	ObjectLockEnabled string
+	Rule              *lockRule
+}
+
+type lockRule struct {
+	DefaultRetention struct {
+		Mode        string
+		Days, Years *int
+	}
+}
+
+func (r *request) getLockConfig() error {
+	v, err := r.versioning(r.bucket)
+	if err != nil || !v.GetLocks() {
+		return cmp.Or(err, apiError(s3err.ErrObjectLockConfigurationNotFound))
+	}
+	out := lockConfig{ObjectLockEnabled: "Enabled"}
+	if v.Mode != 0 {
+		out.Rule = &lockRule{}
+		d := &out.Rule.DefaultRetention
+		if d.Mode, d.Days = modeNames[v.Mode], new(int(v.Days)); v.Days == 0 {
+			d.Days, d.Years = nil, new(int(v.Years))
+		}
+	}
+	return r.marshal(out)
+}
+
+func (r *request) putLockConfig() error {
+	var in lockConfig
+	if xml.Unmarshal(r.http.Request.Body(), &in) != nil || in.ObjectLockEnabled != "Enabled" {
+		return apiError(s3err.ErrMalformedXML)
+	}
+	v := &metapb.Versioning{Locks: true}
+	if in.Rule != nil {
+		d := in.Rule.DefaultRetention
+		mode, days, years := slices.Index(modeNames, d.Mode), aws.ToInt(d.Days), aws.ToInt(d.Years)
+		if mode <= 0 || d.Days == nil == (d.Years == nil) {
+			return apiError(s3err.ErrMalformedXML)
+		} else if days+years < 1 || days > 365*yearsMax || years > yearsMax {
+			return refusal(http.StatusBadRequest, "InvalidRetentionPeriod", "Want a retention from one day to 100 years.")
+		}
+		v.Mode, v.Days, v.Years = uint32(mode), uint32(days), uint32(years)
+	}
+	return r.setVersioning(v)
+}
+
+// needLocks refuses a bucket without object lock. An older leader would store an object, and overlook its lock.
+func (r *request) needLocks() error {
+	v, err := r.versioning(r.bucket)
+	if err == nil && !v.GetLocks() {
+		return object.NoLocks
+	}
+	return err
+}
+
+// lockIn reads a lock from headers; nil if they have none.
+func lockIn(header func(string) string) (*metapb.ObjectLock, error) {
+	name, date, hold := header(modeHeader), header(untilHeader), header(holdHeader)
+	if name+date+hold == "" {
+		return nil, nil
+	}
+	mode := slices.Index(modeNames, name)
+	switch until, err := time.Parse(time.RFC3339, date); {
+	case name == "" && date != "":
+		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgMissingObjectLockMode, "")
+	case name != "" && date == "":
+		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgMissingObjectLockRetainDate, "")
+	case date != "" && err != nil:
+		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgRetainUntilDate, date)
+	case mode < 0:
+		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgObjectLockMode, name)
+	case hold != "" && hold != "ON" && hold != "OFF":
+		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgLegalHoldStatus, hold)
+	case mode > 0:
+		return &metapb.ObjectLock{Mode: uint32(mode), Until: until.UnixMilli(), Hold: hold == "ON"}, nil
+	}
+	return &metapb.ObjectLock{Hold: hold == "ON"}, nil
+}
+
+func checkFuture(l *metapb.ObjectLock) error {
+	if l.GetMode() != 0 && l.Until <= time.Now().UnixMilli() {
+		return s3err.GetInvalidArgumentErr(s3err.InvalidArgPastObjectLockRetainDate, untilText(l))
+	}
+	return nil
+}
+
+// readLock reads the lock that a request gives a new object.
+func (r *request) readLock() (err error) {
+	if r.operation.action != "s3:PutObject" || r.asks("uploadId") {
+		return nil
+	}
+	if r.lock, err = lockIn(r.header); r.lock == nil {
+		return err
+	}
+	if r.lock.Mode != 0 {
+		err = r.may(r.bucket, wish{action: "s3:PutObjectRetention", key: r.key})
+	}
+	if r.lock.Hold {
+		err = cmp.Or(err, r.may(r.bucket, wish{action: "s3:PutObjectLegalHold", key: r.key}))
+	}
+	if err = cmp.Or(err, checkFuture(r.lock), r.needLocks()); errors.Is(err, object.NoLocks) {
+		return apiError(s3err.ErrMissingObjectLockConfigurationNoSpaces)
+	}
+	return err
+}
+
+// tellLock adds the lock of an object to an answer, as far as the caller may read it.
+func (r *request) tellLock(o *objects.Object) {
+	if o.Lock.GetMode() != 0 && r.may(r.bucket, wish{action: "s3:GetObjectRetention", key: r.key, object: o}) == nil {
+		r.setHeader(modeHeader, modeNames[o.Lock.Mode])
+		r.setHeader(untilHeader, untilText(o.Lock))
+	}
+	if o.Lock.GetHold() && r.may(r.bucket, wish{action: "s3:GetObjectLegalHold", key: r.key, object: o}) == nil {
+		r.setHeader(holdHeader, "ON")
+	}
+}
+
+// bypasses reports whether the caller asks to bypass a retention of governance, and may.
+func (r *request) bypasses(key string) bool {
+	return strings.EqualFold(r.header("X-Amz-Bypass-Governance-Retention"), "true") && r.bucket.owns() &&
+		r.may(r.bucket, wish{action: "s3:BypassGovernanceRetention", key: key}) == nil
+}
+
+// findLockable is find in a bucket with object lock.
+func (r *request) findLockable() (*objects.Object, error) {
+	o, err := r.find(r.bucket, r.wish(), false)
+	if err != nil {
+		return nil, err
+	}
+	return o, r.needLocks()
+}
+
+// retention is the document of a version. An empty one removes the retention.
+type retention struct {
+	XMLName               xml.Name `xml:"Retention"`
+	Mode, RetainUntilDate string
+}
+
+type legalHold struct {
+	XMLName xml.Name `xml:"LegalHold"`
+	Status  string
+}
+
+func (r *request) getRetention() error {
+	o, err := r.findLockable()
+	if err != nil || o.Lock.GetMode() == 0 {
+		return cmp.Or(err, apiError(s3err.ErrNoSuchObjectLockConfiguration))
+	}
+	return r.marshal(retention{Mode: modeNames[o.Lock.Mode], RetainUntilDate: untilText(o.Lock)})
+}
+
+func (r *request) putRetention() error {
+	var in retention
+	err := xml.Unmarshal(r.http.Request.Body(), &in)
+	lock, odd := lockIn(func(name string) string {
+		return map[string]string{modeHeader: in.Mode, untilHeader: in.RetainUntilDate}[name]
+	})
+	if err != nil || odd != nil {
+		return apiError(s3err.ErrMalformedXML)
+	}
+	return r.amend(&metapb.ObjectChange{Lock: lock, SetsRetention: true, Bypass: r.bypasses(r.key)})
+}
+
+func (r *request) getLegalHold() error {
+	o, err := r.findLockable()
+	if err != nil {
+		return err
+	}
+	return r.marshal(legalHold{Status: holdNames[o.Lock.GetHold()]})
+}
+
+func (r *request) putLegalHold() error {
+	var in legalHold
+	if xml.Unmarshal(r.http.Request.Body(), &in) != nil || in.Status != "ON" && in.Status != "OFF" {
+		return apiError(s3err.ErrMalformedXML)
+	}
+	return r.amend(&metapb.ObjectChange{Lock: &metapb.ObjectLock{Hold: in.Status == "ON"}, SetsHold: true})
+}
+
+func (r *request) amend(change *metapb.ObjectChange) error {
+	o, err := r.findLockable()
+	if err = cmp.Or(checkFuture(change.Lock), err); err == nil {
+		err = r.bucket.Amend(r.ctx, r.key, o.Version, change)
+	}
+	if errors.Is(err, dfs.EMLINK) {
+		return refusal(http.StatusConflict, "InvalidObjectState", "A folder or a file with hard links cannot get a lock: put the object again, with the lock in its headers.")
+	}
+	return err
+}
