@@ -372,7 +372,9 @@ func TestObjectsKeepWhatIsPrivate(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
 		c.ok(cmp.Or(g.put("a", "secret"), g.put("mode/k", ""), g.put("owner/", ""), g.put("owner/k", ""), g.put("plain/k", ""),
 			tree.Chmod("a", 0o600), tree.Chmod("mode", 0o700), tree.Chown("owner", 7, 7), g.drop("mode/k"), g.drop("owner/"), g.drop("owner/k"), g.drop("plain/k")))
-		g.lists(objects.Query{Limit: 10}, "a", "mode/", "owner/")
+		g.lists(objects.Query{Limit: 10}, "a")
+		c.ok(cmp.Or(errorOf(tree.Stat("mode")), errorOf(tree.Stat("owner"))))
+		g.refuses(errorOf(tree.Stat("plain")), dfs.ENOENT)
 		page, err := g.as(dfs.Cred{UID: 1000, GID: 1000}).List(t.Context(), objects.Query{Limit: 1})
 		if c.ok(err); page.Keys[0].Etag == tagOf("secret") {
 			t.Error("a listing has the sum of a file that its user cannot read")
