@@ -50,7 +50,7 @@ func (g *Gateway) sweepAll() error {
 			if !s.rule.Enabled() {
 				continue
 			}
-			if err := cmp.Or(s.objects(), s.oldVersions(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) {
+			if err := cmp.Or(s.objects(), s.oldVersions(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) && !errors.Is(err, dfs.ENXIO) {
 				first = cmp.Or(first, fmt.Errorf("bucket %s, rule %q: %w", entry.Name, s.rule.ID, err))
 			}
 		}

@@ -121,10 +121,9 @@ func Parse(text []byte) (*Config, error) {
 }
 
 func (r *Rule) checkFilter() error {
-	prefixes := 0
 	for f := r.filter(); f != nil; f = f.And {
-		if f.Prefix != nil && *f.Prefix != "" {
-			prefixes++
+		if f.Prefix != nil && !strings.HasPrefix(r.KeyPrefix(), *f.Prefix) {
+			return malformed("The prefixes of a rule exclude each other.")
 		}
 		if least, most := f.ObjectSizeGreaterThan, f.ObjectSizeLessThan; least != nil && (*least < 0 || most != nil && *most <= *least) {
 			return invalid("The sizes of a filter are negative, or exclude each other.")
@@ -132,9 +131,6 @@ func (r *Rule) checkFilter() error {
 		if len(f.Tag) > 0 && (r.AbortIncompleteMultipartUpload != nil || r.RemovesMarkers()) {
 			return &Error{"InvalidRequest", "A rule for uploads or delete markers cannot have tags."}
 		}
-	}
-	if prefixes > 1 {
-		return malformed("A rule has at most one Prefix.")
 	}
 	return nil
 }
@@ -166,7 +162,7 @@ func (r *Rule) Enabled() bool { return r.Status == "Enabled" }
 func (r *Rule) KeyPrefix() (prefix string) {
 	for f := r.filter(); f != nil; f = f.And {
 		if f.Prefix != nil {
-			prefix += *f.Prefix
+			prefix = max(prefix, *f.Prefix)
 		}
 	}
 	return prefix

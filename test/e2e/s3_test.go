@@ -21,7 +21,6 @@ import (
 
 	"dfs/internal/health"
 	"dfs/internal/loopback"
-	"dfs/meta/versions"
 	"dfs/test/s3client"
 )
 
