@@ -31,13 +31,14 @@ const (
 // batch is a request for changes. The leader refuses a change by a command too, so a repeated request gets its first answer.
 type batch struct {
 	*Leader
-	req      *metapb.ChangeObjectsRequest
-	scopes   []*keys.Scope
-	commands []meta.Command
-	root     string          // of the caller, if it removes keys
-	staying  map[string]bool // the paths of buckets and access keys, likewise
-	late     bool            // sharedPatience is over
-	ends     []func()        // undo what is locked and reserved
+	req       *metapb.ChangeObjectsRequest
+	scopes    []*keys.Scope
+	commands  []meta.Command
+	root      string          // of the caller, if it removes keys
+	staying   map[string]bool // the paths of buckets and access keys, likewise
+	late      bool            // sharedPatience is over
+	unguarded bool            // the guard against wrong clocks allows deletions
+	ends      []func()        // undo what is locked and reserved
 
 	versioned map[*metapb.ObjectChange]bool // its own bucket has versions, and not just one around it
 }
@@ -134,6 +135,7 @@ func (b *batch) prepareWhole(ctx context.Context) (err error) {
 // has come meanwhile, whose names it has not locked.
 func (b *batch) prepare(ctx context.Context) (ready bool, err error) {
 	err = b.flushed(ctx, func() (seen []dfs.Ino, err error) {
+		b.unguarded = b.group.Guard().Allows() // not under the locks of a read
 		err = b.group.Read(ctx, func(v meta.View) (err error) {
 			seen, err = b.plan(v)
 			return err

@@ -21,13 +21,13 @@ func lockOf(l *metapb.ObjectLock) object.Lock {
 }
 
 // pick looks at the version that a change names. It also returns the inode that would become the key's file without it.
-func (l *Leader) pick(k *keys.Bucket, w *keys.Way, c *metapb.ObjectChange) (pick object.Pick, next dfs.Ino, _ error) {
+func (b *batch) pick(k *keys.Bucket, w *keys.Way, c *metapb.ObjectChange) (pick object.Pick, next dfs.Ino, _ error) {
 	pick = object.Pick{Version: object.VersionID(c.Version), Bypass: c.Bypass}
 	p, _, err := k.Pick(w, pick.Version)
 	if p.Next != nil {
 		next = p.Next.Ino
 	}
-	if p.In != nil && l.hasLapsed(&p.In.S3.Versions) {
+	if p.In != nil && b.unguarded && b.hasLapsed(&p.In.S3.Versions) {
 		pick.Lapsed = p.In.S3.Versions.Lock.Until
 	}
 	return pick, next, err
@@ -35,7 +35,7 @@ func (l *Leader) pick(k *keys.Bucket, w *keys.Way, c *metapb.ObjectChange) (pick
 
 // hasLapsed reports whether a retention is over. Its whole length must have passed, so no jump of the clocks shortens it.
 func (l *Leader) hasLapsed(m *row.VersionMarks) bool {
-	if m.Lock.Mode == 0 || !l.group.Guard().Allows() {
+	if m.Lock.Mode == 0 {
 		return false
 	}
 	c, began, until := l.group.Guard().Calendar(), time.Unix(m.LockedAt, 0), time.UnixMilli(m.Lock.Until)
