@@ -184,7 +184,7 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 	}
 	for _, p := range l.all() {
 		if s := p.State; p.Kind == mirrorpb.Copy_PROMOTED && p.Folder == c.Folder {
-			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size}}
+			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size, Doubted: s.Doubted}}
 		}
 	}
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
@@ -222,6 +222,9 @@ func (l *Leader) noteHold(ctx context.Context, holder *mirrorpb.Copy, f folder, 
 		if holder.Kind == mirrorpb.Copy_SOURCE {
 			c = cmp.Or(all[holder.Id], holder)
 			all[c.Id], c.Folder, c.Certificate, c.Plan, c.Worker = c, holder.Folder, holder.Certificate, holder.Plan, req.Worker
+			if req.Whole == 0 { // a demotion must wait again
+				c.State.Base = nil
+			}
 		} else if c = all[holder.Id]; c == nil {
 			return errNoCopy
 		}

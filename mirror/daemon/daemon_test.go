@@ -359,7 +359,7 @@ func TestFailbackKeepsWhatWasExcludedAndWarnsOfWhatItCannotKnow(t *testing.T) {
 		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
 		back := source.follow(target, true, 0)
 		source.fails(back, `never got "/large"`)
-		if note := exclude(source, back).Note; !strings.Contains(note, "may never have reached") {
+		if note := exclude(source, back).Note; !strings.Contains(note, "may never have reached") || !strings.Contains(note, "excluded files go") {
 			t.Errorf("note: %s", note)
 		}
 		source.has(0, want)

@@ -76,6 +76,11 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		w.logger.Warn("a setting of the source is not set", "err", err)
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
 	}
+	if why := w.incomplete(); why != "" {
+		if s.Note = strings.TrimSuffix(why+"; "+s.Note, "; "); s.Base != nil {
+			s.Base.Final = false
+		}
+	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
 }
 
@@ -119,11 +124,14 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		if err != nil {
 			return err
 		}
-		if same := bytes.Equal(s.Excluded, w.excluded()); same && unsent.Empty() {
+		if same := bytes.Equal(s.Excluded, w.excluded()) && !theirs.Doubted; same && unsent.Empty() {
 			s.Note = "the mirror had got all changes; the snapshot " + name + " stays until you remove it"
 		} else if same {
 			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
 		}
+	}
+	if len(c.Plan.Exclude) > 0 {
+		s.Note = "excluded files go when the source moves or removes their folder, so keep the snapshot " + name + "; apart from those, " + s.Note
 	}
 	r.accepted, s.Tried.Accepts = false, r.orders.Accepts
 	return w.report(ctx, s, &mirrorpb.ReportRequest{})

@@ -32,15 +32,23 @@ func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) 
 	return slices.Contains(reply.GetKept(), number), err
 }
 
-// checkTarget comes before the first round.
+// checkTarget keeps a round from removing or opening files unasked.
 func (w *worker) checkTarget(ctx context.Context, r *round) error {
+	s := w.state
+	first, hidden := s.Snapshot == 0 && !s.Torn, r.ClosedAbove && !r.Closed
+	if s.MayOpen = s.MayOpen && hidden; !first && (!hidden || s.MayOpen) {
+		return nil
+	}
 	top, err := w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder))
 	own, ownErr := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Look: true})
 	switch err = cmp.Or(err, ownErr); {
 	case err != nil:
-	case top.Size > 0: // a mount has written back after the leader found the folder empty
+	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
-	case !r.accepted && !r.Closed && !own.ClosedAbove && (r.ClosedAbove || own.Closed):
+	case r.Closed || own.ClosedAbove || !r.ClosedAbove && !own.Closed:
+	case r.accepted:
+		s.MayOpen = hidden
+	default:
 		err = errors.New("the folder gets the mode of its source, and would be open to all users here: close a folder above it, or run 'dfs mirror accept'")
 	}
 	return err
@@ -48,10 +56,8 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 
 func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	s := w.state
-	if s.Snapshot == 0 && !s.Torn {
-		if err := w.checkTarget(ctx, r); err != nil {
-			return err
-		}
+	if err := w.checkTarget(ctx, r); err != nil {
+		return err
 	}
 	if exists, err := w.existsAtHome(ctx, s.Snapshot); err != nil {
 		return err

@@ -52,12 +52,26 @@ func hash(text string) []byte {
 
 func (w *worker) excluded() []byte { return hash(fmt.Sprintf("%q", w.copy.Plan.Exclude)) }
 
+// incomplete says why the copy may lack files of its base; empty if it does not.
+func (w *worker) incomplete() string {
+	switch {
+	case !bytes.Equal(w.state.Excluded, w.excluded()):
+		return "no round has ended since --exclude was changed, so what was excluded before is missing"
+	case w.state.Doubted && w.state.Differs != "":
+		return "no round has repaired what the last verification has found"
+	}
+	return ""
+}
+
 // holding returns a request that keeps the snapshots of the source which the worker needs.
 func (w *worker) holding(round uint64) *mirrorpb.HoldRequest {
 	p, base := w.copy.Plan, w.state.Base.GetNumber()
 	req := &mirrorpb.HoldRequest{
 		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Exclude: p.Exclude,
 		Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{base, round},
+	}
+	if w.incomplete() != "" {
+		req.Whole = 0
 	}
 	if w.check != nil {
 		req.Keep = append(req.Keep, w.check.base)

@@ -32,6 +32,9 @@ func (w *writer) finishSoon(ctx context.Context, at place, ino dfs.Ino, r *tree.
 // finish has this order: the ACL, without which the mode gives too much; owner, mode and mtime; the other extended attributes,
 // because a new owner ends a capability and a new mtime changes the digest of an object; protections.
 func (w *writer) finish(ctx context.Context, at place, ino dfs.Ino, want *tree.Inode, written bool) error {
+	if w.Shrink { // what is shut stays so
+		return nil
+	}
 	a, err := w.fs.GetAttr(ctx, ino)
 	if err = cmp.Or(err, w.unprotect(ctx, &a)); err != nil {
 		return err

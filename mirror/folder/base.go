@@ -101,7 +101,7 @@ func (w *writer) moveDir(ctx context.Context, d *dir) error {
 	}
 	// The old parent is going to be removed, or to get its mtime and protections from its own record.
 	old, err := w.fs.GetAttr(ctx, from)
-	if err = cmp.Or(err, w.unprotect(ctx, &old), w.unprotect(ctx, &d.attr)); err != nil {
+	if err = cmp.Or(err, w.unprotect(ctx, &old), w.unprotect(ctx, &d.attr), w.shut(ctx, &d.attr, &d.record.Inode, true)); err != nil {
 		return err
 	}
 	return orBase(w.fs.Rename(ctx, root, from, name, d.in.attr.Ino, d.name, dfs.RenameNoReplace))
@@ -120,6 +120,11 @@ func (w *writer) putBased(ctx context.Context, at place, r *tree.Record, old *df
 	if !a.IsFile() {
 		if same, err := w.sameContent(ctx, &a, r); !same {
 			return cmp.Or(err, tree.ErrBase)
+		}
+	}
+	if moves := old.Ino != a.Ino; moves || a.Nlink > 1 {
+		if err := w.shut(ctx, &a, &r.Inode, changesBytes(r) || moves && a.Size != uint64(r.Size) && a.IsFile()); err != nil {
+			return err
 		}
 	}
 	if err := w.link(ctx, at, a.Ino, old); err != nil {

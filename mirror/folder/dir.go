@@ -33,10 +33,16 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	if err := w.open(ctx, d); err != nil {
 		return err
 	}
-	if w.Staging != nil && !Unfinished(&d.attr) { // its old rights could show the new files to the wrong users
-		if err := w.setRights(ctx, at, &d.attr, &r.Inode, false); err != nil {
-			return err
-		}
+	switch both := r.Inode; {
+	case Unfinished(&d.attr):
+	case w.Staging == nil:
+		err = w.shut(ctx, &d.attr, &r.Inode, false)
+	default: // programs use it, so it keeps the rights that the old and the new files allow
+		both.Mode &= d.attr.Mode | ^uint32(0o077)
+		err = w.setRights(ctx, at, &d.attr, &both, false)
+	}
+	if err != nil {
+		return err
 	}
 	return w.setPolicy(ctx, d)
 }
@@ -136,6 +142,11 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 			return err
 		}
 	}
+	if isShut(&d.attr) { // its files get their rights first
+		if err := w.calls.Wait(); err != nil {
+			return err
+		}
+	}
 	return w.finishSoon(ctx, d.place, d.attr.Ino, d.record, false)
 }
 
@@ -184,6 +195,10 @@ func (w *writer) remove(ctx context.Context, at place, a *dfs.Attr) error {
 		return err
 	case kept:
 		return cmp.Or(w.protect(ctx, at, a.Ino, flags), errKept)
+	case !w.based && w.Staging == nil && at.in.record != nil:
+		if err := w.hidePast(ctx, a); err != nil {
+			return err
+		}
 	}
 	return w.fs.Rmdir(ctx, root, at.in.attr.Ino, at.name)
 }

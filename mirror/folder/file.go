@@ -16,7 +16,7 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 	if r.Links > 1 {
 		first = w.links[r.ID]
 	}
-	if w.skipping() && (r.Links <= 1 || first != 0) {
+	if w.skipping() && (r.Links <= 1 && !r.InBase || first != 0) {
 		return nil
 	}
 	old, err := w.lookup(ctx, at)
@@ -28,6 +28,9 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 	case (w.skipping() || w.resumeOffset() > 0) && old.Type() != r.Type():
 		return tree.ErrBase
 	case w.skipping():
+		if r.InBase && isShut(&old) {
+			w.finishLast(ctx, at, old.Ino, r.Inode)
+		}
 		if w.noteLink(r, &old); old.Flags&protections != 0 || w.based {
 			return nil
 		}
@@ -149,11 +152,17 @@ func (w *writer) create(ctx context.Context, at place, r *tree.Record) (a dfs.At
 func (w *writer) update(ctx context.Context, at place, a *dfs.Attr, r *tree.Record) (err error) {
 	written := false
 	if a.IsFile() && (!r.InBase || len(r.Changed) > 0 || a.Size != uint64(r.Size)) {
+		if err := w.shut(ctx, a, &r.Inode, false); err != nil {
+			return err
+		}
 		if written, err = w.rewrite(ctx, a, r); err != nil {
 			return err
 		}
 	}
-	w.noteLink(r, a)
+	if w.noteLink(r, a); r.InBase && isShut(a) {
+		w.finishLast(ctx, at, a.Ino, r.Inode)
+		return nil
+	}
 	return w.finishSoon(ctx, at, a.Ino, r, written)
 }
 

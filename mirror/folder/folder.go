@@ -91,6 +91,9 @@ func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, 
 	if err == nil && w.records < w.Resume.Records {
 		err = fmt.Errorf("the source has fewer records than before: %w", tree.ErrBase)
 	}
+	for i := 0; err == nil && i < len(w.last); i++ {
+		err = w.last[i]()
+	}
 	if err == nil {
 		err = w.sync(ctx, 0)
 	}
@@ -117,6 +120,7 @@ type writer struct {
 
 	staged    []File
 	afterSync []func() error
+	last      []func() error // after all records
 	calls     errgroup.Group
 	lostMu    sync.Mutex
 

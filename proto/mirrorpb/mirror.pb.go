@@ -1603,6 +1603,7 @@ type State struct {
 	SnapshotName  string                 `protobuf:"bytes,27,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"`
 	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"` // its hash
 	Rejoined      bool                   `protobuf:"varint,29,opt,name=rejoined,proto3" json:"rejoined,omitempty"`                      // what the plan excludes may be the only copy, and stays
+	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`         // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1836,6 +1837,13 @@ func (x *State) GetSourcePath() []byte {
 func (x *State) GetRejoined() bool {
 	if x != nil {
 		return x.Rejoined
+	}
+	return false
+}
+
+func (x *State) GetMayOpen() bool {
+	if x != nil {
+		return x.MayOpen
 	}
 	return false
 }
@@ -3335,7 +3343,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xa0\a\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xbb\a\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3371,7 +3379,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\x12\x1f\n" +
 	"\vsource_path\x18\x1c \x01(\fR\n" +
 	"sourcePath\x12\x1a\n" +
-	"\brejoined\x18\x1d \x01(\bR\brejoined\"\xa3\x01\n" +
+	"\brejoined\x18\x1d \x01(\bR\brejoined\x12\x19\n" +
+	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"\xa3\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +

@@ -1,0 +1,102 @@
+package daemon
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/proto/mirrorpb"
+)
+
+func (s *testSite) chmod(at string, mode uint32) {
+	must(s.fs.SetAttr(s.Context(), root, must(s.fs.Stat(s.Context(), at)).Ino, client.SetAttr{Mode: &mode}))
+}
+
+// shows reports whether an ordinary user reads a secret at a path.
+func (s *testSite) shows(at string) bool {
+	data, _ := s.fs.ReadFile(s.Context(), dfs.Cred{UID: 7, GID: 7}, "/top/"+at)
+	return strings.Contains(string(data), "secret")
+}
+
+func (s *testSite) replan(id uint64, change func(*mirrorpb.Plan)) {
+	plan := s.await(id, "mirror", (*mirrorpb.Copy).NeedsWorker).Plan
+	change(plan)
+	must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Plan: plan}))
+}
+
+func TestHalfARoundShowsNoSecret(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top, secret := t.Context(), dfs.Ino(source.top), strings.Repeat("secret", 200<<10)
+		private := must(source.fs.MkdirAll(ctx, root, "/top/private", 0o700))
+		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
+		names := []string{"f", "d/0", "d/1", "0", "1", "2", "3"}
+		for _, name := range names {
+			source.write(name, 1)
+		}
+		target.now(id)
+		source.chmod("/top/d", 0o700)
+		source.chmod("/top/f", 0o600)
+		for i, name := range names {
+			if i >= 3 {
+				check(source.fs.Rename(ctx, root, top, name, private.Ino, name, 0))
+				name = "private/" + name
+			}
+			check(source.edit(name, 0, secret))
+		}
+		target.replan(id, func(p *mirrorpb.Plan) { p.Rate = 300 << 10 })
+		for i := range 80 {
+			for _, name := range names {
+				if target.shows(name) {
+					t.Fatalf("%s is readable", name)
+				}
+			}
+			if time.Sleep(time.Second / 2); i == 40 {
+				target.kill()
+			}
+		}
+		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}
+
+func TestLaterChmodProtectsAMirrorAndItsPast(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
+		check(source.fs.WriteFile(ctx, root, "/top/d/f", []byte("secret"), 0o644))
+		old := fmt.Sprint(dfs.SnapshotsLongName, "/", target.now(id).SnapshotName, "/d/f")
+		before := target.shows(old)
+		check(source.fs.Rename(ctx, root, top, "d", top, "e", 0))
+		source.chmod("/top/e", 0o700)
+		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.now(id)
+		if time.Sleep(5 * time.Second); !before || target.shows(old) {
+			t.Errorf("readable before a full round: %v, and afterwards: %v", before, target.shows(old))
+		}
+		source.chmod("/", 0o700)
+		check(source.fs.Sync(ctx))
+		target.fails(id, "open to all users")
+		target.order(id, mirrorpb.ControlRequest_ACCEPT)
+		target.now(id)
+		target.now(id)
+	})
+}
+
+func TestMirrorIsNotFinalWhileItFetchesWhatWasExcluded(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("large")} })
+		target.now(id)
+		source.order(id, mirrorpb.ControlRequest_DEMOTE)
+		source.await(id, "last round", func(c *mirrorpb.Copy) bool { return c.State.Base.GetFinal() })
+		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude, p.Rate = nil, 10<<10 })
+		target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
+		if base := source.copies()[0].State.Base; base != nil {
+			t.Errorf("a demotion would return: %v", base)
+		}
+		if s := target.promote(id); s.Base.GetFinal() || !strings.Contains(s.Note, "is missing") {
+			t.Errorf("after the promotion: %v", s)
+		}
+	})
+}
