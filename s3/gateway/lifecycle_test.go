@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-
 	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/metapb"
