@@ -110,6 +110,9 @@ func (l *Leader) add(ctx context.Context, req *mirrorpb.AddRequest) (*mirrorpb.C
 		return nil, l.group.Failure(err)
 	}
 	if newMirror {
+		if err := l.refuseVersions(ctx, f); err != nil {
+			return nil, err
+		}
 		if err := l.prepareFence(ctx, f); err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package mirrors
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"math"
 	"path"
@@ -85,12 +86,33 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 			home = "/"
 		}
 		x := &mirrorpb.Settings_Bucket{Path: []byte(path.Join("/", below))}
+		if at, err := v.Walk(dfs.RootIno, string(b.Path)); err == nil {
+			x.Versioned = isVersioned(v, at.Ino)
+		}
 		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0
 		b.Folder, b.Owner.Folder = 0, 0 // the other cluster has other inodes
 		x.Bucket, err = proto.MarshalOptions{Deterministic: true}.Marshal(b)
 		out.Buckets = append(out.Buckets, x)
 		return true, err
 	})
+}
+
+func isVersioned(v meta.View, folder dfs.Ino) bool {
+	in, _ := v.InodeRow(folder) // the caller has just read it
+	return in != nil && in.S3.Versions.Bucket != 0
+}
+
+// refuseVersions fails for a target in or above a bucket with versions. Its folders cannot move, and each round would leave versions.
+func (l *Leader) refuseVersions(ctx context.Context, f folder) error {
+	s, inside := &mirrorpb.Settings{}, false
+	err := l.group.ReadLong(ctx, func(v meta.View) error {
+		inside = isVersioned(v, f.Ino)
+		return addBuckets(v, f.path, s)
+	})
+	if inside || slices.ContainsFunc(s.Buckets, (*mirrorpb.Settings_Bucket).GetVersioned) {
+		return refusef("%q overlaps a bucket with versions, and cannot become a mirror: choose a new folder elsewhere", f.path)
+	}
+	return err
 }
 
 // settingsEntries returns the changes that store the settings of a mirror's source.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,11 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
 	"dfs/meta/masterdir"
+	"dfs/object"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -115,6 +120,27 @@ func TestSilentMountOfTheSourceStopsNoRound(t *testing.T) {
 		began := time.Now()
 		if s := target.now(id); time.Since(began) > 15*time.Second || !strings.Contains(target.tree(s.Snapshot), `"new"`) {
 			t.Errorf("after %v: %v", time.Since(began), s)
+		}
+	})
+}
+
+func TestBucketWithVersionsIsNamedAndBecomesNoMirror(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			objects := metapb.NewObjectsClient(conn)
+			must(objects.PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}}))
+			return dfs.Errno(must(objects.SetVersioning(ctx, &metapb.SetVersioningRequest{
+				Session: uint64(source.fs.Gateway().Session()), Scope: &metapb.Scope{Actor: &metapb.Actor{}, Path: []byte("/top")}, Versioning: &metapb.Versioning{Status: uint32(object.Enabled)},
+			})).Errno).Err()
+		}))
+		source.write("small", 7)
+		target.has(target.now(id).Snapshot, source.tree(0))
+		if note := target.promote(id).Note; !strings.Contains(note, "no old versions") {
+			t.Errorf("the promotion says %q", note)
+		}
+		back := &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: source.top, Rejoin: true, Secrets: &mirrorpb.Secrets{}, Plan: target.copies()[0].Plan}
+		if _, err := call(t.Context(), source.site, mirrorpb.MirrorsClient.Add, back); err == nil || !strings.Contains(err.Error(), "with versions") {
+			t.Errorf("a rejoin: %v", err)
 		}
 	})
 }

@@ -116,6 +116,9 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 		set("the bucket", unless(lift, b.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
 			return putBucket(ctx, conn, home, b, lift)
 		})
+		if b.Versioned && !lift {
+			refused = append(refused, fmt.Errorf("the bucket of %.200q has no old versions and no locks: switch versioning and object lock on again", b.Path))
+		}
 	}
 	return refused, failure
 }

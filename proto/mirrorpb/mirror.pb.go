@@ -3125,6 +3125,7 @@ type Settings_Bucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Bucket        []byte                 `protobuf:"bytes,2,opt,name=bucket,proto3" json:"bucket,omitempty"` // a Bucket of objects.proto
+	Versioned     bool                   `protobuf:"varint,3,opt,name=versioned,proto3" json:"versioned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3171,6 +3172,13 @@ func (x *Settings_Bucket) GetBucket() []byte {
 		return x.Bucket
 	}
 	return nil
+}
+
+func (x *Settings_Bucket) GetVersioned() bool {
+	if x != nil {
+		return x.Versioned
+	}
+	return false
 }
 
 var File_mirror_proto protoreflect.FileDescriptor
@@ -3426,7 +3434,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\x89\a\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xa7\a\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
@@ -3458,10 +3466,11 @@ const file_mirror_proto_rawDesc = "" +
 	"dailyNanos\x1a8\n" +
 	"\fHistoryLimit\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x1a4\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x1aR\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x16\n" +
-	"\x06bucket\x18\x02 \x01(\fR\x06bucket\";\n" +
+	"\x06bucket\x18\x02 \x01(\fR\x06bucket\x12\x1c\n" +
+	"\tversioned\x18\x03 \x01(\bR\tversioned\";\n" +
 	"\vListRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\bR\x06worker\"\x8f\x01\n" +
