@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -344,26 +345,33 @@ func TestDeadTargetLosesItsBaseAfterAWeekButNotByAJumpOfTheClock(t *testing.T) {
 	})
 }
 
-func TestFailbackKeepsWhatWasExcludedAndWarnsOfWhatItCannotKnow(t *testing.T) {
-	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
-		exclude := func(s *testSite, id uint64) *mirrorpb.State {
-			plan := s.await(id, "mirror", (*mirrorpb.Copy).NeedsWorker).Plan
-			plan.Exclude = [][]byte{[]byte("/large")}
-			must(call(t.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Plan: plan}))
-			return s.now(id)
-		}
-		first, want := exclude(target, id).Snapshot, source.tree(0)
-		source.write("later", 1)
-		target.now(id)
-		must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: first}))
-		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
-		back := source.follow(target, true, 0)
-		source.fails(back, `never got "/large"`)
-		if note := exclude(source, back).Note; !strings.Contains(note, "may never have reached") || !strings.Contains(note, "excluded files go") {
-			t.Errorf("note: %s", note)
-		}
-		source.has(0, want)
-	})
+func TestFailbackAsksBeforeExcludedFilesLeave(t *testing.T) {
+	for _, earlier := range []bool{false, true} {
+		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+			exclude := func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("/large")} }
+			target.replan(id, exclude)
+			req, all := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: target.now(id).Snapshot}, source.tree(0)
+			if earlier {
+				target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = nil })
+				target.now(id)
+			}
+			must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Control, req))
+			if note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note; strings.Contains(note, "is missing") != earlier {
+				t.Errorf("the promotion says %q", note)
+			}
+			back := source.follow(target, true, 0)
+			source.replan(back, exclude)
+			source.fails(back, "never got")
+			source.has(0, all)
+			source.order(back, mirrorpb.ControlRequest_ACCEPT)
+			if note := source.now(back).Note; !strings.Contains(note, "keeps the excluded") || strings.Contains(note, "may never have reached") != earlier {
+				t.Errorf("the rejoin says %q", note)
+			}
+			source.has(0, target.tree(0))
+			list := source.snapshots("")
+			source.has(list[slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return strings.HasPrefix(s.Name, "before-rejoin") })].Number, all)
+		})
+	}
 }
 
 func TestPurgeDuringARoundCostsOneTry(t *testing.T) {

@@ -51,6 +51,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 			return err
 		}
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
+		if c.PromoteTo <= to.OtherExcluded {
+			to.Excluded = nil
+		}
 	}
 	if to.Torn {
 		if err := w.rollBack(ctx, to); err != nil {
@@ -96,10 +99,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	if !followed && !r.accepted {
 		return errors.New("the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
 	}
-	for _, pattern := range r.Promoted.GetPlan().GetExclude() {
-		if !r.accepted && !slices.ContainsFunc(c.Plan.Exclude, func(own []byte) bool { return bytes.Equal(own, pattern) }) {
-			return fmt.Errorf("the mirror has never got %q: to keep that here, add it again with --exclude; to remove it, run 'dfs mirror accept'", pattern)
-		}
+	lacks := followed && !bytes.Equal(theirs.Excluded, hashOfPatterns(nil))
+	if lacks && !r.accepted {
+		return errors.New("the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
 	}
 	name := time.Unix(0, c.AddedNanos).UTC().Format("before-rejoin-2006-01-02T15:04:05.000Z")
 	kept, err := callAdmin(ctx, w.home, adminpb.AdminClient.CreateFolderSnapshot, &adminpb.CreateFolderSnapshotRequest{
@@ -109,7 +111,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		return err
 	}
 	s := proto.CloneOf(w.state)
-	s.Rejoining, s.Rejoined, s.Torn, s.Origin = false, true, true, r.Origin
+	s.Rejoining, s.Torn, s.Origin = false, true, r.Origin
 	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone", own.Path, name)
 	if followed {
 		s.Replaces = r.Promoted.Id
@@ -130,8 +132,8 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
 		}
 	}
-	if len(c.Plan.Exclude) > 0 {
-		s.Note = "excluded files go when the source moves or removes their folder, so keep the snapshot " + name + "; apart from those, " + s.Note
+	if lacks || len(c.Plan.Exclude) > 0 {
+		s.Note = "only the snapshot " + name + " keeps the excluded files; apart from those, " + s.Note
 	}
 	r.accepted, s.Tried.Accepts = false, r.orders.Accepts
 	return w.report(ctx, s, &mirrorpb.ReportRequest{})

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
-	"dfs/internal/exclude"
 	"dfs/mirror/folder"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
@@ -105,14 +104,6 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	return err
 }
 
-// untouched returns the patterns of what a former source has never sent. In any other mirror, an excluded name would only be stale.
-func (w *worker) untouched() [][]byte {
-	if w.state.Rejoined {
-		return w.copy.Plan.Exclude
-	}
-	return nil
-}
-
 // apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.
 func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base uint64, step string, o folder.Options) (done folder.Stats, err error) {
 	if o.Policies, o.Delete, o.Compare = true, true, true; d.Based() {
@@ -120,7 +111,6 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 			return done, err
 		}
 	}
-	o.Keep = func(path string) bool { return exclude.Matches(w.untouched(), "/"+path) }
 	write := func(o folder.Options, skip int64) error {
 		return w.transfer(ctx, from, d, step, snapshot.Options{Skip: skip, OnlyData: true}, func(records tree.Source) error {
 			more, err := folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
@@ -160,9 +150,13 @@ func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
 	if err != nil {
 		return err
 	}
-	for _, from := range []uint64{torn.Created.Number, 0} {
+	bases, excluded := []uint64{torn.Created.Number, 0}, [][]byte(nil)
+	if to.Replaces != 0 && len(w.copy.Plan.Exclude) > 0 { // a former source's snapshot has more than its mirror got
+		bases, excluded = bases[1:], w.copy.Plan.Exclude
+	}
+	for _, from := range bases {
 		var d *snapshot.Delta
-		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, w.untouched()); err == nil {
+		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, excluded); err == nil {
 			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{Shares: d.Top()})
 		}
 		if !errors.Is(err, tree.ErrBase) {

@@ -50,13 +50,15 @@ func hash(text string) []byte {
 	return sum[:16]
 }
 
-func (w *worker) excluded() []byte { return hash(fmt.Sprintf("%q", w.copy.Plan.Exclude)) }
+func hashOfPatterns(patterns [][]byte) []byte { return hash(fmt.Sprintf("%q", patterns)) }
+
+func (w *worker) excluded() []byte { return hashOfPatterns(w.copy.Plan.Exclude) }
 
 // incomplete says why the copy may lack files of its base; empty if it does not.
 func (w *worker) incomplete() string {
 	switch {
 	case !bytes.Equal(w.state.Excluded, w.excluded()):
-		return "no round has ended since --exclude was changed, so what was excluded before is missing"
+		return "--exclude has changed since the round of these files, and what was excluded then is missing"
 	case w.state.Doubted && w.state.Differs != "":
 		return "no round has repaired what the last verification has found"
 	}
@@ -229,6 +231,9 @@ func (w *worker) end(ctx context.Context, r *round) error {
 		}
 		if !bytes.Equal(s.Settings, hash(string(r.Settings))) {
 			req.Settings = append([]byte{}, r.Settings...)
+		}
+		if !bytes.Equal(s.Excluded, w.excluded()) {
+			s.OtherExcluded = s.Snapshot
 		}
 		if s.Spared == 0 && r.lost > 0 && r.lost >= s.Size/4 {
 			s.Spared = s.Snapshot

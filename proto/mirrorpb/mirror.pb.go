@@ -1601,9 +1601,9 @@ type State struct {
 	Settings      []byte                 `protobuf:"bytes,25,opt,name=settings,proto3" json:"settings,omitempty"`                          // their hash
 	Replaces      uint64                 `protobuf:"fixed64,26,opt,name=replaces,proto3" json:"replaces,omitempty"`                        // after a rejoin: the mirror that followed this folder
 	SnapshotName  string                 `protobuf:"bytes,27,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"`
-	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"` // its hash
-	Rejoined      bool                   `protobuf:"varint,29,opt,name=rejoined,proto3" json:"rejoined,omitempty"`                      // what the plan excludes may be the only copy, and stays
-	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`         // an admin has accepted that the mirror is open, and its source is below a closed folder
+	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"`           // its hash
+	OtherExcluded uint64                 `protobuf:"varint,31,opt,name=other_excluded,json=otherExcluded,proto3" json:"other_excluded,omitempty"` // of a mirror: its snapshots up to this one may be of other patterns
+	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                   // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1834,11 +1834,11 @@ func (x *State) GetSourcePath() []byte {
 	return nil
 }
 
-func (x *State) GetRejoined() bool {
+func (x *State) GetOtherExcluded() uint64 {
 	if x != nil {
-		return x.Rejoined
+		return x.OtherExcluded
 	}
-	return false
+	return 0
 }
 
 func (x *State) GetMayOpen() bool {
@@ -3351,7 +3351,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xbb\a\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xcc\a\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3386,9 +3386,9 @@ const file_mirror_proto_rawDesc = "" +
 	"\breplaces\x18\x1a \x01(\x06R\breplaces\x12#\n" +
 	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\x12\x1f\n" +
 	"\vsource_path\x18\x1c \x01(\fR\n" +
-	"sourcePath\x12\x1a\n" +
-	"\brejoined\x18\x1d \x01(\bR\brejoined\x12\x19\n" +
-	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"\xa3\x01\n" +
+	"sourcePath\x12%\n" +
+	"\x0eother_excluded\x18\x1f \x01(\x04R\rotherExcluded\x12\x19\n" +
+	"\bmay_open\x18\x1e \x01(\bR\amayOpenJ\x04\b\x1d\x10\x1e\"\xa3\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
