@@ -68,7 +68,7 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 		return dfs.Attr{}, dfs.ENOENT
 	}
 	if attr, known := fs.cachedAttr(folder.In(slot)); known && cred.Checked {
-		return attr, nil
+		return attr, fs.changes.Flush(ctx) // as above
 	}
 	attr, err := fs.askHidden(ctx, lease.Subject{Ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
 	if err == nil && !attr.Ino.IsHidden() { // an older master has found a real entry that is just being made

@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/keys"
 	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/proto/adminpb"
@@ -90,8 +91,8 @@ func sourceFor(v meta.View, snapshot uint64, place meta.Target, within string) d
 	return old.Ino
 }
 
-// addS3Readers adds the keys and buckets that would get files which they never had. They belong to a path, whichever folder
-// has it. One that is older than the snapshot has had the files at that path before.
+// addS3Readers adds the keys and buckets that would get files which they never had. One that is older than the snapshot
+// has had the files at its path before.
 func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Target) error {
 	s, err := v.Snapshot(snapshot)
 	if err != nil {
@@ -103,8 +104,8 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 	}
 	then, target := v.At(snapshot), place.Path()
 	// cred is nil for a bucket, whose policy can let anybody in.
-	add := func(kind, name string, root []byte, made int64, cred *dfs.Cred) {
-		at := path.Clean("/" + string(root))
+	add := func(kind, name, root string, made int64, cred *dfs.Cred) {
+		at := path.Clean("/" + root)
 		if !liesIn(at, target) && !liesIn(target, at) {
 			return
 		}
@@ -129,12 +130,14 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, key)
-		add("S3 key", key.Name, key.Actor.GetPath(), key.Made, new(rpc.CredFromProto(key.Actor.GetCred())))
-		return true, err
+		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(key.Actor.GetFolder()), string(key.Actor.GetPath()))
+		add("S3 key", key.Name, at, key.Made, new(rpc.CredFromProto(key.Actor.GetCred())))
+		return true, cmp.Or(err, pathErr)
 	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, bucket)
-		add("users of the bucket", bucket.Name, bucket.Path, bucket.Made, nil)
-		return true, err
+		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(bucket.Folder), string(bucket.Path))
+		add("users of the bucket", bucket.Name, at, bucket.Made, nil)
+		return true, cmp.Or(err, pathErr)
 	}))
 }
 

@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/delta"
+	"dfs/meta/keys"
 	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -77,16 +78,18 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 	return v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		b := &metapb.Bucket{}
 		err := proto.Unmarshal(e.Value, b)
-		below, inside := object.Below(top, string(b.Path))
-		if err != nil || !inside || b.Owner == nil {
+		own, ownErr := keys.PathOf(v, dfs.Ino(b.Folder), string(b.Path))
+		home, homeErr := keys.PathOf(v, dfs.Ino(b.Owner.GetFolder()), string(b.Owner.GetPath()))
+		below, inside := object.Below(top, own)
+		if err = cmp.Or(err, ownErr, homeErr); err != nil || !inside || b.Owner == nil {
 			return true, err
 		}
-		home, inside := object.Below(top, string(b.Owner.Path))
+		home, inside = object.Below(top, home)
 		if !inside {
 			home = "/"
 		}
 		x := &mirrorpb.Settings_Bucket{Path: []byte(path.Join("/", below))}
-		if at, err := v.Walk(dfs.RootIno, string(b.Path)); err == nil {
+		if at, err := v.Walk(dfs.RootIno, own); err == nil {
 			x.Versioned = isVersioned(v, at.Ino)
 		}
 		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0

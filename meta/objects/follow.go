@@ -3,7 +3,6 @@ package objects
 import (
 	"cmp"
 	"context"
-	"path"
 	"slices"
 	"time"
 
@@ -23,26 +22,14 @@ import (
 // followPause is the least time between two searches that requests have started.
 const followPause = time.Second
 
-// pathOf returns the path of a folder that had a path, from a root. If the folder is gone, that stays.
-func pathOf(v meta.View, folder dfs.Ino, was string) (string, error) {
-	if folder == 0 {
-		return was, nil
-	}
-	now, err := v.DirPath(folder, map[dfs.Ino]string{v.Root(): "/"}, meta.Target{Below: was}.Names()...)
-	if now == "" || len(now) > dfs.PathMax {
-		return was, err
-	}
-	return path.Clean(now), err
-}
-
 // open is keys.Open for a gateway that may not know of a move yet.
 func (l *Leader) open(v meta.View, s *keys.Scope) (*keys.Bucket, error) {
 	k, verdict := keys.Open(v, s)
 	if (s.Folder == 0 || s.Folder == k.Folder) && (s.HomeFolder == 0 || slices.Contains(k.Seen, s.HomeFolder)) {
 		return k, verdict
 	}
-	own, err := pathOf(v, s.Folder, s.Path)
-	home, homeErr := pathOf(v, s.HomeFolder, s.Home)
+	own, err := keys.PathOf(v, s.Folder, s.Path)
+	home, homeErr := keys.PathOf(v, s.HomeFolder, s.Home)
 	if err = cmp.Or(err, homeErr); verdict == nil || own != s.Path || home != s.Home {
 		select {
 		case l.moves <- struct{}{}:
@@ -115,7 +102,7 @@ func followed(v meta.View, e meta.Entry) (next []meta.Entry, err error) {
 		if folder == 0 {
 			return 0, was
 		}
-		now, pathErr := pathOf(v, dfs.Ino(folder), string(was))
+		now, pathErr := keys.PathOf(v, dfs.Ino(folder), string(was))
 		there, walkErr := folderAt(v, now)
 		err, changed = cmp.Or(err, pathErr, walkErr), changed || now != string(was) || there != 0 && there != folder
 		return cmp.Or(there, folder), []byte(now)
