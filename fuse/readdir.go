@@ -1,10 +1,9 @@
 package fuse
 
 import (
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-
 	"dfs"
-	"dfs/object"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // Places in a listing, as for lseek(2) and telldir(3). 0 is before ".". The place behind an entry
@@ -120,7 +119,7 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		}
 		for i := range list.Entries {
 			e := &list.Entries[i]
-			if e.Name == object.UploadsName || p.omit != nil && p.omit(*e) { // closed uploads would stop tar and du
+			if p.omit != nil && p.omit(*e) {
 				p.place = e.Cookie
 			} else if !p.put(gofuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}, &e.Attr) {
 				return nil

@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/keys"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
 	"dfs/meta/purge"
@@ -114,7 +115,11 @@ func bucketFolders(v meta.View) (list []dfs.Ino, err error) {
 		if err := proto.Unmarshal(e.Value, bucket); err != nil {
 			return false, err
 		}
-		top, err := v.Walk(dfs.RootIno, string(bucket.Path))
+		at, err := keys.PathOf(v, dfs.Ino(bucket.Folder), string(bucket.Path))
+		if err != nil {
+			return false, err
+		}
+		top, err := v.Walk(dfs.RootIno, at)
 		if err == nil {
 			list = append(list, top.Ino)
 		}

@@ -278,7 +278,7 @@ func TestS3AndAMountShareABucket(t *testing.T) {
 	box := c.mount(t).dir + "/box"
 	_, err := client.Do(io.Discard, http.MethodPost, "box/k?uploads", nil)
 	must(t, err)
-	command(t, box, "sh", "-exc", `test -z "$(ls -A)"; test -d .s3-uploads; touch .s3-own`)
+	command(t, box, "sh", "-exc", `test "$(ls -A)" = .s3-uploads; touch .s3-own`)
 	c.says(t, 1, "s3-own: its name is reserved", "s3", "bucket", "omitted", box)
 
 	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
