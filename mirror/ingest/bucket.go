@@ -27,6 +27,7 @@ type bucket struct {
 
 func openBucket(ctx context.Context, j *job) (_ origin, err error) {
 	b := &bucket{job: j}
+	j.keepsObject = b.mayBeExcluded
 	if b.name, b.prefix, err = j.location().Bucket(); err != nil {
 		return nil, err
 	}
@@ -64,6 +65,16 @@ func (b *bucket) excludesKey(key string) bool {
 		}
 	}
 	return false
+}
+
+// mayBeExcluded is excludesKey for a path in the target, whose names may be escaped.
+func (b *bucket) mayBeExcluded(at string) bool {
+	key, whole := object.KeyOf(at)
+	if !whole && len(b.Exclude) > 0 {
+		b.lose(at, errors.New("not removed: its key is too long to compare with --exclude"))
+		return true
+	}
+	return b.excludesKey(b.prefix + key)
 }
 
 func (b *bucket) count(ctx context.Context, add func(int64)) error {
@@ -148,6 +159,9 @@ func (w *keyWalk) add(ctx context.Context, o *minio.ObjectInfo) error {
 	}
 	for here := w.here(); o.Key != here.prefix; here = w.here() {
 		part, _ := object.Cut(o.Key[len(here.prefix):])
+		if err := w.stepAside(ctx, part); err != nil {
+			return err
+		}
 		if w.flush(o.Key); !object.IsFolder(part) {
 			here.waiting = append(here.waiting, o)
 			return nil
@@ -158,6 +172,26 @@ func (w *keyWalk) add(ctx context.Context, o *minio.ObjectInfo) error {
 	}
 	if o.Size > 0 {
 		w.lose(w.here().path, errors.New("the bytes of an object whose key ends with a slash"))
+	}
+	return nil
+}
+
+// stepAside gives the target's object "a" its escaped name before the folder "a/" arrives, as a gateway would. It keeps its rights then.
+func (w *keyWalk) stepAside(ctx context.Context, part string) error {
+	dir, name := w.here().old, object.Name(part)
+	if !object.IsFolder(part) || w.DryRun || !dir.IsDir() || dir.Size == 0 {
+		return nil
+	}
+	a, err := folder.Lookup(ctx, w.fs, dir.Ino, name)
+	aside := object.Escaped(name)
+	if a.IsFile() && object.IsHashed(aside) {
+		err = w.fs.SetXattr(ctx, root, a.Ino, object.LongXattr, []byte(name), 0)
+	}
+	if a.IsFile() && err == nil {
+		err = w.fs.Rename(ctx, root, dir.Ino, name, dir.Ino, aside, 0)
+	}
+	if err != nil {
+		return fmt.Errorf("%q in the target: %w", path.Join(w.here().path, name), err)
 	}
 	return nil
 }

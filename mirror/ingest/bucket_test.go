@@ -7,11 +7,13 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"dfs/client"
 	"dfs/internal/transfer"
 	"dfs/object"
 )
@@ -74,6 +76,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w = headerOnly{w}
 	}
 	w.Header().Set("ETag", etag)
+	w.Header().Set("X-Amz-Meta-A", "=?UTF-8?B?w7w=?=")
 	http.ServeContent(w, r, "", time.Unix(7, 0), strings.NewReader(data))
 }
 
@@ -99,6 +102,18 @@ func namesObjects(r *rig) {
 	r.spec.DryRun, r.spec.Delete = true, true
 	r.run()
 	r.is(r.planned, "[]")
+	r.is(string(must(r.fs.GetXattr(r.Context(), root, r.stat("a.e").Ino, object.XattrPrefix+"meta"))), "a="+url.QueryEscape("=?UTF-8?B?w7w=?="))
+
+	// An object keeps its bytes and its mode when a folder of its name comes and goes.
+	must(r.fs.SetAttr(r.Context(), root, r.stat("a.e").Ino, client.SetAttr{Mode: new(uint32(0o600))}))
+	r.spec.DryRun, r.spec.Delete = false, false
+	r.serve(map[string]string{"a.e/x": "x", "empty": "x"})
+	r.run("empty")
+	r.is([]any{r.read(".s3-f-a.e"), r.stat(".s3-f-a.e").Mode & 0o777}, []any{"a.e", 0o600})
+	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("/a")}
+	r.serve(map[string]string{"a.e": "new"})
+	r.run(object.Name(long + "/"))
+	r.is([]any{r.read(".s3-f-a"), r.read("a.e"), r.stat("a.e").Mode & 0o777}, []any{"a", "new", 0o600})
 }
 
 func survivesABadServer(r *rig) {

@@ -57,10 +57,11 @@ type job struct {
 	seed     maphash.Seed
 	buffers  buffers
 
-	skipped map[string]bool
-	going   []string // the last name that was counted as removed, and such folders above it
-	private bool     // a folder above the source keeps some users out
-	unsure  bool     // the source may have names that the job does not know
+	skipped     map[string]bool
+	going       []string               // the last name that was counted as removed, and such folders above it
+	keepsObject func(path string) bool // of a bucket
+	private     bool                   // a folder above the source keeps some users out
+	unsure      bool                   // the source may have names that the job does not know
 
 	mu       sync.Mutex
 	listener func(transfer.Event)
@@ -198,7 +199,7 @@ func (j *job) excludes(path string) bool {
 // keeps decides about a name that only the target has.
 func (j *job) keeps(at string) bool {
 	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
-	if !j.Delete || j.unsure || j.skipped[at] || j.excludes(at) || path.Base(at) == object.UploadsName {
+	if !j.Delete || j.unsure || j.skipped[at] || j.excludes(at) || j.keepsObject != nil && j.keepsObject(at) || path.Base(at) == object.UploadsName {
 		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
 		j.going = nil
 		return true

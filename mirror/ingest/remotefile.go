@@ -36,6 +36,9 @@ const bodyTries = 4
 func (f *remoteFile) describe(ctx context.Context) error {
 	e := f.e
 	defer func() { slices.SortFunc(e.Xattrs, func(a, b tree.Xattr) int { return cmp.Compare(a.Name, b.Name) }) }()
+	if e.Kind == tree.Put && e.old.IsDir() && !f.Delete { // an empty one may be an object too
+		return errors.New("a folder has this name in the target")
+	}
 	if err := f.chooseRights(ctx); err != nil {
 		return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
 	}
@@ -104,12 +107,18 @@ func (f *remoteFile) nameGrants(ctx context.Context) error {
 }
 
 // chooseRights adds what S3 does not have. A name that exists keeps it, and a new one takes it from its folder.
-func (f *remoteFile) chooseRights(ctx context.Context) error {
+func (f *remoteFile) chooseRights(ctx context.Context) (err error) {
 	e, kind, bits := f.e, uint32(dfs.TypeFile), uint32(0o664)
 	if e.Kind == tree.Enter {
 		kind, bits = dfs.TypeDir, 0o2775
 	}
-	if old := &e.old; old.Type() == kind && (e.in == nil || !folder.Unfinished(old)) {
+	old := e.old
+	if e.Kind == tree.Put && !old.IsFile() && e.in.old.IsDir() && e.in.old.Size > 0 { // the same key may have its other name
+		if old, err = folder.Lookup(ctx, f.fs, e.in.old.Ino, object.Escaped(f.part)); err != nil {
+			return err
+		}
+	}
+	if old.Type() == kind && (e.in == nil || !folder.Unfinished(&old)) {
 		e.Inode = tree.Inode{Mode: old.Mode, UID: old.UID, GID: old.GID, Mtime: old.Mtime, Protections: old.Flags & (dfs.FlagImmutable | dfs.FlagAppendOnly)}
 		if kind == dfs.TypeFile {
 			e.Mode &^= 0o6000 // other bytes must not inherit privileges
@@ -158,7 +167,7 @@ func (f *remoteFile) setHeaders(header http.Header) {
 			}
 		}
 		if own, is := strings.CutPrefix(name, "x-amz-meta-"); is {
-			meta.Set(own, value)
+			meta.Set(own, cmp.Or(header.Get(store.RawPrefix+name), value))
 		}
 	}
 	f.set(object.XattrPrefix+"meta", meta.Encode())

@@ -1,7 +1,6 @@
 package restic
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,9 +66,6 @@ type lock struct {
 func (r *Repo) lock(ctx context.Context) (*lock, error) {
 	if err := r.checkPresent(ctx); err != nil {
 		return nil, err
-	}
-	if keys, err := r.list(ctx, keysDir); err != nil || len(keys) == 0 { // this process still has its key, but no restore would
-		return nil, cmp.Or(err, fmt.Errorf("%s has lost its folder %s, without which nothing can be restored: bring it back, or use a new repository", r.store, keysDir))
 	}
 	l := &lock{repo: r, written: time.Now()}
 	var err error

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"time"
@@ -43,6 +44,9 @@ func (f *snapshotFile) snapshot(id ID) Snapshot {
 func (r *Repo) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	if err := r.checkPresent(ctx); err != nil {
 		return nil, err
+	}
+	if keys, err := r.list(ctx, keysDir); err != nil || len(keys) == 0 { // this process still has its key, but no restore would
+		return nil, cmp.Or(err, fmt.Errorf("%s has lost its folder %s, without which nothing can be restored: bring it back, or use a new repository", r.store, keysDir))
 	}
 	ids, err := r.list(ctx, snapshotsDir)
 	if err != nil {

@@ -89,14 +89,25 @@ func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, er
 	})
 }
 
+// RawPrefix names the copy of a metadata header in an answer. The client decodes RFC 2047 in the header itself.
+const RawPrefix = "Raw-"
+
 // onlyS3 refuses the page of a proxy or an error that comes with status 200. The client would take it for the end of a listing, or
 // for a stored object.
 type onlyS3 struct{ http.RoundTripper }
 
 func (t onlyS3) RoundTrip(req *http.Request) (*http.Response, error) {
 	answer, err := t.RoundTripper.RoundTrip(req)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		return answer, err
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range answer.Header {
+		if strings.HasPrefix(name, "X-Amz-Meta-") {
+			answer.Header.Set(RawPrefix+name, strings.Join(values, ","))
+		}
+	}
+	if answer.StatusCode != http.StatusOK {
+		return answer, nil
 	}
 	right := req.Method != http.MethodPut || answer.Header.Get("ETag") != "" || req.ContentLength == 0
 	if q := req.URL.Query(); q.Has("list-type") || q.Has("versions") {

@@ -56,12 +56,15 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 		return fmt.Errorf("the promotion has failed, and will be tried again: %s", c.State.Error)
 	}
 	fmt.Fprintf(hints, "%s is writable, with the source's files as of %s.\n", cli.Printable(string(c.Path)), command.TimeText(timeOf(c.State.FreshNanos)))
+	if len(c.Plan.Exclude) > 0 {
+		fmt.Fprintf(hints, "warning: it lacks what the mirror has excluded: %q\n", c.Plan.Exclude)
+	}
 	if c.State.Base.GetFinal() {
 		fmt.Fprintln(hints, "The source was demoted then. So no change is lost, unless 'dfs mirror promote' has run there since.")
 	} else {
 		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
 	}
-	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them.")
+	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
 	if req.Snapshot != 0 {
 		fmt.Fprintln(hints, "Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block'.")
 	}
