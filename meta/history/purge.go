@@ -13,8 +13,8 @@ import (
 
 	"dfs"
 	"dfs/meta"
-	"dfs/meta/keys"
 	"dfs/meta/duty"
+	"dfs/meta/keys"
 	"dfs/meta/leftout"
 	"dfs/meta/purge"
 	"dfs/meta/query"

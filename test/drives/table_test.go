@@ -3,14 +3,20 @@ package drives
 import (
 	"flag"
 	"fmt"
+	"regexp"
 	"testing"
 )
 
 var table = flag.Bool("table", false, "print the table of scripts/bench disks")
 
 func TestTable(t *testing.T) {
-	if !*table {
-		t.Skip("scripts/bench disks runs it")
+	if !*table { // one small row, so that the benchmark keeps working
+		shape{servers: 3, disks: 1, policy: "copies=3", model: ssd}.run(t, func(r *rig) {
+			if row := r.row(96 * mib); !regexp.MustCompile(`^( [1-9]\d* \(\d+ %\) \|){6}$`).MatchString(row) {
+				t.Errorf("want six rates: %s", row)
+			}
+		})
+		return
 	}
 	fmt.Println("MiB/s of one mount, and their share of what the disks allow. Each disk moves 200 MiB/s; a hard disk seeks for 8 ms.")
 	fmt.Println("\n| disks | write 1 file | write 8 | read 1 | read 8 | ranges of 256 KiB | repair |\n|---|---:|---:|---:|---:|---:|---:|")
@@ -24,14 +30,14 @@ func TestTable(t *testing.T) {
 		} {
 			s.model = kind.Model
 			name := fmt.Sprintf("%s/%02d/%s", kind.name, s.servers*s.disks, s.policy)
-			t.Run(name, func(t *testing.T) { s.run(t, func(r *rig) { fmt.Println("|", name, "|"+r.row()) }) })
+			t.Run(name, func(t *testing.T) { s.run(t, func(r *rig) { fmt.Println("|", name, "|"+r.row(1024*mib)) }) })
 		}
 	}
 }
 
-func (r *rig) row() (cells string) {
+func (r *rig) row(bytesMax int64) (cells string) {
 	disks := r.servers * r.disks
-	size, all := int64(min(disks*128, 1024))*mib, float64(disks)*float64(r.model.Rate)/mib
+	size, all := min(int64(disks)*128*mib, bytesMax), float64(disks)*float64(r.model.Rate)/mib
 	cell := func(x result, most float64) { cells += fmt.Sprintf(" %.0f (%.0f %%) |", x.rate(), 100*x.rate()/most) }
 	writes := all * float64(r.layout.Data()) / float64(r.layout.Width())
 	one, x := r.write(1, size)
