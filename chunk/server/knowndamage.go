@@ -31,28 +31,33 @@ type knownDamage struct {
 // damageName is the file of knownDamage in a data folder.
 const damageName = "damaged"
 
-// keepDamage lets knownDamage outlive a restart, in the first data folder that takes it. Without one, the scrub finds it again.
+// recallDamage adds the entries of one copy of that file. It may be too large for disk.LoadSpared.
+func (s *Server) recallDamage(name string) {
+	var ids []dfs.ChunkID
+	if b, err := disk.ReadFile(s.disk(), name, 32*knownDamageMax); err != nil || json.Unmarshal(b, &ids) != nil {
+		return
+	}
+	for _, id := range ids {
+		if _, here := s.store.Peek(id); here {
+			s.repairs.damage.note(id, dfs.EIO, false)
+		}
+	}
+}
+
+// keepDamage lets knownDamage outlive a restart, and the loss of any disk.
 func (s *Server) keepDamage(ctx context.Context) {
 	k := &s.repairs.damage
 	for _, dir := range s.store.Dirs() {
-		var ids []dfs.ChunkID
-		if b, err := disk.ReadFile(s.disk(), filepath.Join(dir, damageName), 32*knownDamageMax); err == nil && json.Unmarshal(b, &ids) == nil {
-			for _, id := range ids {
-				if _, here := s.store.Peek(id); here {
-					k.note(id, dfs.EIO, false)
-				}
-			}
-		}
+		s.recallDamage(filepath.Join(dir, damageName))
+		s.recallDamage(filepath.Join(dir, damageName+disk.SpareSuffix))
 	}
 	for saved := []dfs.ChunkID(nil); wait.For(ctx, time.Second) && k.changed.Wait(ctx, time.Hour); {
 		k.mu.Lock()
 		ids := slices.Sorted(maps.Keys(k.reported))
 		k.mu.Unlock()
 		b, _ := json.Marshal(ids) // they are numbers
-		for _, dir := range s.store.Dirs() {
-			if !slices.Equal(ids, saved) && disk.WriteFile(s.disk(), filepath.Join(dir, damageName), b) == nil {
-				saved = ids
-			}
+		if !slices.Equal(ids, saved) && s.writeToAll(damageName, b) == nil {
+			saved = ids
 		}
 	}
 }

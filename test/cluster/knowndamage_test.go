@@ -18,7 +18,7 @@ func (c *Cluster) serversWithChunks() []*chunk {
 }
 
 func TestDamageThatAPlainCheckHasFoundKeepsTheOtherServer(t *testing.T) {
-	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
 		data := content(1, 20_000)
 		c.briefly(t, func(u user) {
 			two, err := dfs.ParseLayout("copies=2")
@@ -35,9 +35,12 @@ func TestDamageThatAPlainCheckHasFoundKeepsTheOtherServer(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 		}
-		c.whileOff([]string{bad.name}, func() {})
-		time.Sleep(5 * time.Second)
-		c.lose(good.name)
+		c.whileOff([]string{bad.name}, func() { // one copy of the server's list is enough
+			for _, name := range []string{"/damaged", "/damaged.spare", "-disk-2/damaged"} {
+				c.ok(disk.WriteFile(bad.fs, bad.dir+name, nil))
+			}
+			c.lose(good.name) // first, or the start may repair the fragment
+		})
 		time.Sleep(3 * time.Second)
 		if c.change(&adminpb.SetServerRequest{Name: good.name, Change: adminpb.SetServerRequest_REMOVE}) == nil {
 			t.Fatal("the server with the only whole copy was removed")
