@@ -33,8 +33,10 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	}
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	if takes := fs.trashes.Takes(ctx, fs.changes, parent); !kept && (takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old) {
-		return nil
+	if !kept {
+		if takes := fs.trashes.Takes(ctx, fs.changes, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
+			return nil
+		}
 	}
 	seq, err := in.submit(ctx)
 	if err == nil && seq > 0 {

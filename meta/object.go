@@ -52,7 +52,7 @@ type KeyReader struct {
 	Inode   func(dfs.Ino) (*row.Inode, error)
 }
 
-// may is View.may. The modes of the folders of uploads count only on mounts: a gateway keeps their users apart.
+// May is View.May. The modes of the folders of uploads count only on mounts: a gateway keeps their users apart.
 func (r *KeyReader) May(dir *row.Inode, mask uint32) error {
 	if r.Uploads && dir.S3.Uploads {
 		return nil
@@ -66,7 +66,7 @@ func (r *KeyReader) May(dir *row.Inode, mask uint32) error {
 // LetsOthers reports whether the mode gives others these rights.
 func LetsOthers(in *row.Inode, mask uint32) bool { return in.Mode&mask == mask }
 
-// named returns the inode of a name, or nil.
+// Named returns the inode of a name, or nil.
 func (r *KeyReader) Named(dir *row.Inode, name string) (*row.Inode, error) {
 	b, err := r.V.Bucket(dir.Ino, name)
 	i := b.Find(name)

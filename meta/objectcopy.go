@@ -42,7 +42,7 @@ func (v View) storedXattr(in *row.Inode, name string) (string, error) {
 	return string(b), err
 }
 
-// digest returns the digest of an object, or of a copy of one.
+// Digest returns the digest of an object, or of a copy of one.
 func (r *KeyReader) Digest(in *row.Inode) (object.Digest, error) {
 	if in.S3.Digest.ETag != "" || !in.IsFile() || r.Uploads {
 		return in.S3.Digest, nil

@@ -112,10 +112,7 @@ func (d *dev) rootKey(ctx context.Context, g *global, file string) (*metapb.Acce
 		return nil, fmt.Errorf("%s has lost its secret: run 'dfs s3 key remove %s', and start again", file, devKey)
 	}
 	if old.Id != "" {
-		err = g.Objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
-			_, err := c.RemoveAccessKey(ctx, &metapb.AccessKey{Id: old.Id})
-			return err
-		})
+		err = g.removeKey(ctx, &metapb.AccessKey{Id: old.Id})
 	}
 	if err == nil {
 		_, err = (&keyOptions{user: "0", path: "/", umask: "022"}).add(ctx, g, key)

@@ -25,6 +25,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/text"
 	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -171,11 +172,11 @@ func s3Variables(ctx context.Context, endpoint string, k *metapb.AccessKey) stri
 
 var plainWord = regexp.MustCompile(`^[\w.+/=-]+$`)
 
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
 	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return text.ShellQuoted(s)
 }
 
 // probeGateway fails unless a gateway is healthy. It returns its region, or else the usual one.
@@ -387,10 +388,7 @@ func newKeyRemove(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = g.Objects(cmd.Context(), "", func(ctx context.Context, c metapb.ObjectsClient) error {
-				_, err := c.RemoveAccessKey(ctx, k)
-				return err
-			})
+			err = g.removeKey(cmd.Context(), k)
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", k.Name)
 				fmt.Fprintln(cmd.ErrOrStderr(), "policies and ACLs that it has set stay, even public ones: check them if it was stolen")
@@ -404,6 +402,13 @@ func newKeyRemove(g *global) *cobra.Command {
 			return err
 		},
 	}
+}
+
+func (g *global) removeKey(ctx context.Context, k *metapb.AccessKey) error {
+	return g.Objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
+		_, err := c.RemoveAccessKey(ctx, k)
+		return err
+	})
 }
 
 // findKey finds a key by its name or id.

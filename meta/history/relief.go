@@ -365,7 +365,7 @@ func limitReason(v meta.View, u *query.HistoryUse, excess uint64) *adminpb.Healt
 func freeCommand(v meta.View, area dfs.Ino) (name, command string) {
 	if area != 0 {
 		if path, err := v.Path(area); err == nil && path != "" && path == strings.ToValidUTF8(path, "") {
-			return path, "dfs free-space --root --path '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+			return path, "dfs free-space --root --path " + text.ShellQuoted(path)
 		}
 	}
 	return "the file system", "dfs free-space"

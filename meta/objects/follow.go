@@ -31,10 +31,7 @@ func (l *Leader) open(v meta.View, s *keys.Scope) (*keys.Bucket, error) {
 	own, err := keys.PathOf(v, s.Folder, s.Path)
 	home, homeErr := keys.PathOf(v, s.HomeFolder, s.Home)
 	if err = cmp.Or(err, homeErr); verdict == nil || own != s.Path || home != s.Home {
-		select {
-		case l.moves <- struct{}{}:
-		default:
-		}
+		l.moves.Wake()
 	}
 	if err != nil || own == s.Path && home == s.Home {
 		return k, cmp.Or(err, verdict)

@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/internal/turn"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/certs"
 	"dfs/meta/duty"
@@ -45,13 +46,13 @@ type Leader struct {
 	cfg      Config
 	roots    roots
 	marking  singleflight.Group // by the folder of a bucket
-	moves    chan struct{}      // a request has met a folder that has moved
+	moves    wait.Kick          // a request has met a folder that has moved
 	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch
 }
 
 // Lead returns the Leader of a term.
 func Lead(t *duty.Term, cfg Config) *Leader {
-	l := &Leader{term: t, group: t.Group(), cfg: cfg, moves: make(chan struct{}, 1)}
+	l := &Leader{term: t, group: t.Group(), cfg: cfg, moves: wait.NewKick()}
 	t.Go(l.followLoop)
 	return l
 }

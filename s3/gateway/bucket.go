@@ -161,7 +161,8 @@ func (r *request) createBucket() error {
 	}
 	locks, err := strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"), r.readFirstSettings(b)
 	if err == nil && locks {
-		err = cmp.Or(r.mayLock(&bucket{entry: b.entry, member: true}), r.needLevel(r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: r.caller.Actor.Path}), "object lock"))
+		home := &bucket{Bucket: r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: r.caller.Actor.Path})}
+		err = cmp.Or(r.mayLock(&bucket{entry: b.entry, member: true}), r.needLevel(home, "object lock"))
 	}
 	if err != nil {
 		return err

@@ -81,7 +81,8 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 	h, meta := headersOf(o, *in.Key)
 	r.tellVersion(o.Version)
 	r.tellLock(o)
-	r.tellExpiry(o, decodePairs(o.Xattr(tagsXattr)))
+	tags := decodePairs(o.Xattr(tagsXattr))
+	r.tellExpiry(o, tags)
 	out := &s3.GetObjectOutput{
 		ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), AcceptRanges: new("bytes"), Metadata: meta, StorageClass: types.StorageClassStandard,
 		ContentType: h[0], ContentEncoding: h[1], ContentDisposition: h[2], ContentLanguage: h[3], CacheControl: h[4], ExpiresString: h[5], WebsiteRedirectLocation: h[6],
@@ -113,8 +114,8 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 	if out.ContentLength = &n; partial {
 		out.ContentRange = new(fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, o.Size()))
 	}
-	if tags := len(decodePairs(o.Xattr(tagsXattr))); tags > 0 {
-		out.TagCount = new(int32(tags))
+	if len(tags) > 0 {
+		out.TagCount = new(int32(len(tags)))
 	}
 	if in.ChecksumMode != "" && sum.algorithm != "" {
 		out.ChecksumType = whole.kind()

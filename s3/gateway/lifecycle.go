@@ -19,9 +19,9 @@ import (
 const newestLevel = 13
 
 // needLevel refuses a feature of newestLevel in an upgraded cluster. Only an admin may close the way back.
-func (r *request) needLevel(b objects.Bucket, what string) error {
-	about, err := b.About(r.ctx)
-	if err == nil && about.GetLevel() < newestLevel {
+func (r *request) needLevel(b *bucket, what string) error {
+	_, err := r.versioning(b)
+	if err == nil && b.about.GetLevel() < newestLevel {
 		return notImplemented(what + " below format level 13: an admin can run 'dfs config set format-level 13'")
 	}
 	return err
@@ -69,7 +69,7 @@ func (r *request) putLifecycle() error {
 	}
 	c.Set = time.Now().Unix()
 	text, err := xml.Marshal(c)
-	if err = cmp.Or(err, r.needLevel(b.Bucket, "lifecycle rules")); err != nil {
+	if err = cmp.Or(err, r.needLevel(b, "lifecycle rules")); err != nil {
 		return err
 	}
 	r.tellTransitionSize()

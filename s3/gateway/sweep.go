@@ -130,7 +130,10 @@ func (s *sweep) objects() error {
 // oldVersions removes the versions that are not current, and the delete markers that hide nothing.
 func (s *sweep) oldVersions() error {
 	old := s.rule.NoncurrentVersionExpiration
-	if about, err := s.bucket.About(s.ctx); about.GetVersioning() == nil || old == nil && s.rule.Expiration == nil {
+	if old == nil && s.rule.Expiration == nil {
+		return nil
+	}
+	if about, err := s.bucket.About(s.ctx); about.GetVersioning() == nil {
 		return err
 	}
 	var newest *metapb.ListedKey // of the present key

@@ -57,7 +57,7 @@ func (r *request) putVersioning() error {
 }
 
 func (r *request) setVersioning(v *metapb.Versioning) error {
-	err := r.needLevel(r.bucket.Bucket, "versioning")
+	err := r.needLevel(r.bucket, "versioning")
 	if err == nil {
 		err = r.bucket.SetVersioning(r.ctx, v)
 	}

@@ -74,7 +74,7 @@ var table = []row{
 	{"meta/trees", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/rewrite", ". internal/redundancy meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
 	{"meta/certs", ". meta/duty meta/guard auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
-	{"meta/objects", ". meta/row meta/versions meta/keys object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
+	{"meta/objects", ". meta/row meta/keys object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
 	{"meta/volumes", ". auth meta meta/area meta/certs meta/duty meta/group meta/history meta/lease meta/quota meta/repair meta/trees rpc proto/chunkpb proto/metapb proto/volumepb internal/input internal/wait"},
 	{"meta/delta", ". object meta meta/row proto/mirrorpb internal/access internal/exclude"},
 	{"meta/mirrors", ". meta/keys auth object meta meta/certs meta/delta meta/duty meta/group meta/history meta/row rpc proto/* internal/exclude internal/turn internal/wait"},
@@ -139,7 +139,7 @@ var table = []row{
 	{"fuse/internal/lookups", "."},
 	{"fuse/internal/view", ". internal/takers internal/wait"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
-	{"fuse", ". object internal/openfile fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". internal/openfile fuse/internal/* internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". cmd/dfs/internal/* object object/policy auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
