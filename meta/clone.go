@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta/row"
 )
 
@@ -229,6 +230,9 @@ func (c *cloner) create(from *row.Inode, parent dfs.Ino) (*copied, error) {
 		Ino: j.Top + dfs.Ino(j.Done.Files), Mode: mode, Nlink: 1, UID: a.UID, GID: a.GID, Area: a.Area, Rdev: from.Rdev, Layout: from.Layout,
 		Size: from.Size, Atime: from.Atime, Mtime: from.Mtime, Ctime: now, Btime: now, Change: 1,
 	}}
+	if c.tx.v.AttrOf(from).Flags&dfs.FlagForeign != 0 { // the source of a mirror gives nobody rights here, also not by a copy
+		access.Disarm(&in.Attr)
+	}
 	if c.volume != nil && (in.IsDir() || in.IsFile()) {
 		in.Layout = cmp.Or(c.volume.Layout, in.Layout)
 	}
@@ -263,13 +267,14 @@ func (c *cloner) copyXattrs(x *copied) error {
 		return nil
 	}
 	x.Xattrs = false
+	foreign := c.tx.v.AttrOf(x.from).Flags&dfs.FlagForeign != 0
 	return c.old.Rows.Scan(row.XattrKey(x.Source, x.Xattr), row.After(row.KindXattr, uint64(x.Source)), func(k, b []byte) (bool, error) {
 		name := string(k[9:])
 		if c.left <= -cloneRows {
 			x.Xattrs, x.Xattr = true, name
 			return false, nil
 		}
-		if root(&c.job.Cred) || aclFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser) {
+		if (root(&c.job.Cred) || aclFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser)) && (!foreign || x.in.IsFile() && name != dfs.XattrCapability) {
 			_, plain := row.CutBorn(b)
 			c.rows = append(c.rows, row.Keyed{K: row.XattrKey(x.in.Ino, name), Row: bytes.Clone(plain)})
 			x.in.XattrBytes += uint32(len(name)) + 1

@@ -12,3 +12,10 @@ func GivesRights(a *dfs.Attr) bool {
 	}
 	return false
 }
+
+// Disarm takes the set-id bits from a program, and leaves a device to root. The caller drops capabilities, and the ACL of a device.
+func Disarm(a *dfs.Attr) {
+	if a.Mode &^= 0o6000; !a.IsFile() {
+		a.UID, a.Mode = 0, a.Mode&^0o077
+	}
+}

@@ -1,6 +1,7 @@
 package mirrors
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"dfs/meta/delta"
 	"dfs/meta/keys"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -68,7 +70,7 @@ func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byt
 			out.HistoryLimits = append(out.HistoryLimits, &mirrorpb.Settings_HistoryLimit{Path: p, Bytes: limits[area]})
 		}
 	}
-	if err = cmp.Or(err, quotasErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out)); err != nil {
+	if err = cmp.Or(err, quotasErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
 	return proto.Marshal(out)
@@ -89,8 +91,8 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 			home = "/"
 		}
 		x := &mirrorpb.Settings_Bucket{Path: []byte(path.Join("/", below))}
-		if at, err := v.Walk(dfs.RootIno, own); err == nil {
-			x.Versioned = isVersioned(v, at.Ino)
+		if at, err := v.Walk(dfs.RootIno, own); err == nil && isVersioned(v, at.Ino) {
+			out.Versioned = append(out.Versioned, x.Path)
 		}
 		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0
 		b.Folder, b.Owner.Folder = 0, 0 // the other cluster has other inodes
@@ -100,6 +102,24 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 	})
 }
 
+// addVersioned finds the folders with versions that no bucket of the tree names: their bucket was removed, or is around the top.
+func addVersioned(v meta.View, top dfs.Ino, paths func(dfs.Ino) (string, error), out *mirrorpb.Settings) error {
+	if isVersioned(v, top) {
+		out.Versioned = [][]byte{[]byte("/")}
+		return nil
+	}
+	folders, err := versions.Folders(v.Rows)
+	for i := 0; err == nil && i < len(folders); i++ {
+		var p string
+		if p, err = paths(folders[i]); p != "" {
+			out.Versioned = append(out.Versioned, []byte(p))
+		}
+	}
+	slices.SortFunc(out.Versioned, bytes.Compare)
+	out.Versioned = slices.CompactFunc(out.Versioned, bytes.Equal)
+	return err
+}
+
 func isVersioned(v meta.View, folder dfs.Ino) bool {
 	in, _ := v.InodeRow(folder) // the caller has just read it
 	return in != nil && in.S3.Versions.Bucket != 0
@@ -107,12 +127,11 @@ func isVersioned(v meta.View, folder dfs.Ino) bool {
 
 // refuseVersions fails for a target in or above a bucket with versions. Its folders cannot move, and each round would leave versions.
 func (l *Leader) refuseVersions(ctx context.Context, f folder) error {
-	s, inside := &mirrorpb.Settings{}, false
+	s := &mirrorpb.Settings{}
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
-		inside = isVersioned(v, f.Ino)
-		return addBuckets(v, f.path, s)
+		return cmp.Or(addBuckets(v, f.path, s), addVersioned(v, f.Ino, delta.Paths(v, f.Ino, ctx.Err), s))
 	})
-	if inside || slices.ContainsFunc(s.Buckets, (*mirrorpb.Settings_Bucket).GetVersioned) {
+	if len(s.Versioned) > 0 {
 		return refusef("%q overlaps a bucket with versions, and cannot become a mirror: choose a new folder elsewhere", f.path)
 	}
 	return err

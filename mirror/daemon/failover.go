@@ -73,7 +73,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	s := w.state
+	s, refused := w.state, append(refused, settings.LostVersions(encoded, "/")...)
 	s.Tried.Promotes, s.Done.Promotes, s.Error, s.Failures, s.Note = c.Orders.Promotes, c.Orders.Promotes, "", 0, ""
 	for _, err := range refused {
 		w.logger.Warn("a setting of the source is not set", "err", err)

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -97,6 +98,26 @@ func TestMirrorIsNotFinalWhileItFetchesWhatWasExcluded(t *testing.T) {
 		}
 		if s := target.promote(id); s.Base.GetFinal() || !strings.Contains(s.Note, "is missing") {
 			t.Errorf("after the promotion: %v", s)
+		}
+	})
+}
+
+func TestCloneOfAMirrorGivesNoRights(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		program := must(source.fs.Mknod(ctx, root, dfs.Ino(source.top), "program", dfs.TypeFile|0o6755, 0))
+		check(source.fs.SetXattr(ctx, root, program.Ino, dfs.XattrCapability, append([]byte{1, 0, 0, 2}, make([]byte, 16)...), 0))
+		must(source.fs.Mknod(ctx, dfs.Cred{UID: 7, Checked: true}, dfs.Ino(source.top), "disk", dfs.TypeBlock|0o666, 0x801))
+		target.now(id)
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, &adminpb.TreeJobRequest{
+			Kind: adminpb.TreeJobRequest_CLONE, Nonce: 1, Source: []byte("/top"), Folder: []byte("/"), Name: []byte("clone"),
+		}))
+		time.Sleep(5 * time.Second)
+		clone := must(target.fs.Lookup(ctx, root, dfs.RootIno, "clone"))
+		for name, want := range map[string]uint32{"program": 0o755, "disk": 0o600} {
+			if a := must(target.fs.Lookup(ctx, root, clone.Ino, name)); a.Mode&0o7777 != want || a.UID != 0 || a.XattrBytes > 0 {
+				t.Errorf("%s has mode %o, owner %d and %d bytes of attributes", name, a.Mode, a.UID, a.XattrBytes)
+			}
 		}
 	})
 }

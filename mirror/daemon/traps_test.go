@@ -126,21 +126,34 @@ func TestSilentMountOfTheSourceStopsNoRound(t *testing.T) {
 
 func TestBucketWithVersionsIsNamedAndBecomesNoMirror(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
-		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			objects := metapb.NewObjectsClient(conn)
-			must(objects.PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}}))
-			return dfs.Errno(must(objects.SetVersioning(ctx, &metapb.SetVersioningRequest{
-				Session: uint64(source.fs.Gateway().Session()), Scope: &metapb.Scope{Actor: &metapb.Actor{}, Path: []byte("/top")}, Versioning: &metapb.Versioning{Status: uint32(object.Enabled)},
+		box := must(source.fs.MkdirAll(t.Context(), root, "/top/box", 0o755))
+		source.write("box/old", 7)
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error { // as after the removal of its bucket, no entry names the folder
+			return dfs.Errno(must(metapb.NewObjectsClient(conn).SetVersioning(ctx, &metapb.SetVersioningRequest{
+				Session: uint64(source.fs.Gateway().Session()), Scope: &metapb.Scope{Actor: &metapb.Actor{}, Path: []byte("/top/box")}, Versioning: &metapb.Versioning{Status: uint32(object.Enabled)},
 			})).Errno).Err()
 		}))
-		source.write("small", 7)
+		check(source.fs.Unlink(t.Context(), root, box.Ino, "old"))
 		target.has(target.now(id).Snapshot, source.tree(0))
-		if note := target.promote(id).Note; !strings.Contains(note, "no old versions") {
+		if note := target.promote(id).Note; !strings.Contains(note, `"/box" has no old versions`) {
 			t.Errorf("the promotion says %q", note)
 		}
 		back := &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: source.top, Rejoin: true, Secrets: &mirrorpb.Secrets{}, Plan: target.copies()[0].Plan}
 		if _, err := call(t.Context(), source.site, mirrorpb.MirrorsClient.Add, back); err == nil || !strings.Contains(err.Error(), "with versions") {
 			t.Errorf("a rejoin: %v", err)
 		}
+	})
+}
+
+func TestBackupRefusesATreeWithItsOwnRepository(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newSite(t, 0)
+		s.start()
+		id := s.backUp("secret")
+		must(s.fs.MkdirAll(t.Context(), root, "/top/vault/keys", 0o755))
+		s.write("vault/keys/"+strings.Repeat("0", 64), 1) // of another repository
+		s.now(id)
+		s.write("vault/keys/"+must(s.vault.ReadDir("/vault/keys"))[0].Name, 1)
+		s.fails(id, "own repository")
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"dfs/internal/exclude"
 	"dfs/internal/transfer"
 	"dfs/mirror/restic"
+	"dfs/mirror/settings"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
 )
@@ -36,7 +37,14 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tr
 		return Restored{}, err
 	}
 	j.policies = j.Settings || len(j.missing) > 0 || j.top.Size == 0 // old rules could publish newer files, or expire their history
-	if err := j.run(ctx, b); err != nil || j.DryRun {
+	for _, why := range settings.LostVersions(b.settings, string(j.Only)) {
+		if j.policies {
+			j.lose(".", why)
+		} else { // the target may be the bucket itself, which has them
+			j.note("%v", why)
+		}
+	}
+	if err := j.run(ctx, b); err != nil || j.DryRun || path.Clean("/"+string(j.Only)) != "/" {
 		return Restored{}, err
 	}
 	if !j.policies {
@@ -85,7 +93,7 @@ func (b *backup) open(ctx context.Context) error {
 		b.note("it has excluded %q, which stays as it is", never)
 	}
 	found := errors.New("the top is readable") // which is worth knowing before the target is created
-	if err := b.walk(ctx, func(*entry) error { return found }); !errors.Is(err, found) {
+	if err := b.walk(ctx, func(top *entry) error { b.settings = top.Settings; return found }); !errors.Is(err, found) {
 		return err
 	}
 	return nil
@@ -153,10 +161,7 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
 	return b.walk(ctx, func(e *entry) error {
-		if e.version = top + e.path; e.in == nil {
-			b.settings = e.Settings
-		}
-		if e.Kind != tree.Leave && e.err == nil {
+		if e.version = top + e.path; e.Kind != tree.Leave && e.err == nil {
 			e.err = b.findOld(ctx, e)
 		}
 		defer e.release()

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"time"
 
@@ -60,6 +62,9 @@ func (r *Repo) Backup(ctx context.Context, source tree.Source, o Options) (Snaps
 		f.Time = time.Now()
 	}
 	b := &backup{repo: r, packer: &packer{repo: r, index: x, lock: held, indexedAt: time.Now()}, linked: map[uint64]*linkedFile{}}
+	if b.keys, err = r.list(ctx, keysDir); err != nil {
+		return Snapshot{}, Stats{}, err
+	}
 	if o.Parent != nil {
 		f.Parent = o.Parent.ID
 		if b.base, err = r.openBase(ctx, x, f.Parent); err != nil {
@@ -89,6 +94,7 @@ type backup struct {
 	repo    *Repo
 	packer  *packer
 	base    *base
+	keys    []ID // of the repository, by which it knows itself
 	entered []*folder
 	linked  map[uint64]*linkedFile
 	top     ID
@@ -147,6 +153,9 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 		b.entered[len(b.entered)-1].changes[r.Name] = nil
 		return nil
 	}
+	if b.isOwnKey(r) {
+		return errOwnRepository
+	}
 	n, err := newNode(r.Name, &r.Inode)
 	if err != nil {
 		return err
@@ -170,6 +179,13 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 	}
 	b.stats.Files++
 	return b.put(n)
+}
+
+var errOwnRepository = errors.New("this is a file of the backup's own repository, so each round would copy the last one: choose a repository outside of this cluster, or --exclude its folder")
+
+// isOwnKey finds a repository that is in the tree, by whichever gateway, proxy or export the store reaches it.
+func (b *backup) isOwnKey(r *tree.Record) bool {
+	return r.Kind == tree.Put && b.entered[len(b.entered)-1].record.Name == keysDir && slices.ContainsFunc(b.keys, func(id ID) bool { return id.String() == r.Name })
 }
 
 func (b *backup) put(n *node) error {

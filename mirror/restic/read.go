@@ -16,7 +16,7 @@ import (
 const aheadMax = 16 << 10
 
 // Read returns the whole tree of a snapshot, or of the folder at subpath in it. Only the ID of the snapshot counts.
-// Settings come only with the snapshot's own top. The Content of a record can be read until the source returns.
+// The settings are those of the whole snapshot. The Content of a record can be read until the source returns.
 func (r *Repo) Read(s Snapshot, subpath string) tree.Source {
 	return tree.Checked(func(ctx context.Context, sink tree.Sink) error {
 		return (&reader{repo: r, sink: sink, skip: r.isZero}).run(ctx, s.ID, subpath)
@@ -136,7 +136,7 @@ func (r *reader) findTop(ctx context.Context, l *lister, f *snapshotFile, subpat
 		case n.Type != typeDir:
 			return nil, fmt.Errorf("%q is not a folder in the backup", subpath)
 		}
-		t = &top{Node: *n}
+		t = &top{Node: *n, Settings: t.Settings}
 	}
 	t.Node.Name = ""
 	return t, nil

@@ -19,6 +19,7 @@ import (
 	"dfs/client"
 	"dfs/internal/adminclient"
 	"dfs/internal/wait"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
@@ -31,6 +32,20 @@ var root = dfs.Cred{Checked: true}
 // After a failure, such as a silent leader, a repetition may set more. It sets nothing outside top.
 func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
 	return change(ctx, admin, fs, top, encoded, false)
+}
+
+// LostVersions names each folder with versioning that overlaps a part of the tree.
+func LostVersions(encoded []byte, part string) (lost []error) {
+	s := &mirrorpb.Settings{}
+	_ = proto.Unmarshal(encoded, s) // Apply says so
+	part = path.Clean("/" + part)
+	for _, at := range s.Versioned {
+		_, inside := object.Below(part, string(at))
+		if _, around := object.Below(string(at), part); inside || around {
+			lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: switch versioning and object lock on again", at))
+		}
+	}
+	return lost
 }
 
 const blockAll = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>" +
@@ -116,9 +131,6 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 		set("the bucket", unless(lift, b.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
 			return putBucket(ctx, conn, home, b, lift)
 		})
-		if b.Versioned && !lift {
-			refused = append(refused, fmt.Errorf("the bucket of %.200q has no old versions and no locks: switch versioning and object lock on again", b.Path))
-		}
 	}
 	return refused, failure
 }

@@ -2280,6 +2280,7 @@ type Settings struct {
 	Schedules     []*Settings_Schedule     `protobuf:"bytes,3,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	HistoryLimits []*Settings_HistoryLimit `protobuf:"bytes,4,rep,name=history_limits,json=historyLimits,proto3" json:"history_limits,omitempty"`
 	Buckets       []*Settings_Bucket       `protobuf:"bytes,5,rep,name=buckets,proto3" json:"buckets,omitempty"`
+	Versioned     [][]byte                 `protobuf:"bytes,10,rep,name=versioned,proto3" json:"versioned,omitempty"` // the folders with versioning, of which a copy has only the current files
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2345,6 +2346,13 @@ func (x *Settings) GetHistoryLimits() []*Settings_HistoryLimit {
 func (x *Settings) GetBuckets() []*Settings_Bucket {
 	if x != nil {
 		return x.Buckets
+	}
+	return nil
+}
+
+func (x *Settings) GetVersioned() [][]byte {
+	if x != nil {
+		return x.Versioned
 	}
 	return nil
 }
@@ -3125,7 +3133,6 @@ type Settings_Bucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Bucket        []byte                 `protobuf:"bytes,2,opt,name=bucket,proto3" json:"bucket,omitempty"` // a Bucket of objects.proto
-	Versioned     bool                   `protobuf:"varint,3,opt,name=versioned,proto3" json:"versioned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3172,13 +3179,6 @@ func (x *Settings_Bucket) GetBucket() []byte {
 		return x.Bucket
 	}
 	return nil
-}
-
-func (x *Settings_Bucket) GetVersioned() bool {
-	if x != nil {
-		return x.Versioned
-	}
-	return false
 }
 
 var File_mirror_proto protoreflect.FileDescriptor
@@ -3434,13 +3434,15 @@ const file_mirror_proto_rawDesc = "" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xa7\a\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xad\a\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
 	"\tschedules\x18\x03 \x03(\v2 .dfs.mirror.v1.Settings.ScheduleR\tschedules\x12K\n" +
 	"\x0ehistory_limits\x18\x04 \x03(\v2$.dfs.mirror.v1.Settings.HistoryLimitR\rhistoryLimits\x128\n" +
-	"\abuckets\x18\x05 \x03(\v2\x1e.dfs.mirror.v1.Settings.BucketR\abuckets\x1a\xe4\x01\n" +
+	"\abuckets\x18\x05 \x03(\v2\x1e.dfs.mirror.v1.Settings.BucketR\abuckets\x12\x1c\n" +
+	"\tversioned\x18\n" +
+	" \x03(\fR\tversioned\x1a\xe4\x01\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -3466,11 +3468,10 @@ const file_mirror_proto_rawDesc = "" +
 	"dailyNanos\x1a8\n" +
 	"\fHistoryLimit\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x1aR\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x1a:\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x16\n" +
-	"\x06bucket\x18\x02 \x01(\fR\x06bucket\x12\x1c\n" +
-	"\tversioned\x18\x03 \x01(\bR\tversioned\";\n" +
+	"\x06bucket\x18\x02 \x01(\fR\x06bucketJ\x04\b\x03\x10\x04\";\n" +
 	"\vListRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\bR\x06worker\"\x8f\x01\n" +
