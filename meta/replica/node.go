@@ -121,7 +121,7 @@ type Node struct {
 	forkedAt  uint64           // of the goroutine run: the commit index when a leader contradicted it; 0: none has
 	quiet     bool             // of the goroutine run: only proposals and acknowledgements have come since the last Ready
 	proposals chan *proposal
-	received  chan *raftpb.Message
+	received  *inbox
 	control   chan func()
 	applies   chan applyJob
 	ctx       context.Context
@@ -194,7 +194,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, logger: cfg.Logger, store: rows,
-		proposals: make(chan *proposal, queueMax), received: make(chan *raftpb.Message, queueMax),
+		proposals: make(chan *proposal, queueMax), received: newInbox(),
 		control: make(chan func()), incoming: make(chan struct{}, 1), applies: make(chan applyJob, applyQueueMax),
 		heard: map[uint64]int64{}, waiting: map[uint64][]*proposal{}, sendings: map[uint64]uint64{}, resends: map[uint64]resend{},
 		marks: marks{readers: make(chan func(meta.Reader, store.Position))},
@@ -377,8 +377,8 @@ func (n *Node) run() {
 			n.raft.Tick()
 			n.askLease()
 			n.trimBacklog()
-		case m := <-n.received:
-			n.step(m)
+		case m := <-n.received.messages:
+			n.step(n.received.taken(m))
 			n.stepMore()
 		case p := <-n.proposals:
 			n.propose(p)
@@ -395,8 +395,8 @@ func (n *Node) run() {
 func (n *Node) stepMore() {
 	for range queueMax {
 		select {
-		case m := <-n.received:
-			n.step(m)
+		case m := <-n.received.messages:
+			n.step(n.received.taken(m))
 		default:
 			return
 		}
@@ -541,10 +541,7 @@ func (n *Node) Step(m *raftpb.Message) {
 	if raft.IsLocalMsg(m.GetType()) {
 		return // only raft itself makes these
 	}
-	select {
-	case n.received <- m:
-	default:
-	}
+	n.received.put(m)
 }
 
 // Unreachable notes that messages to a node were lost.
