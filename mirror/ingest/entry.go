@@ -39,6 +39,7 @@ type entry struct {
 	file    file
 	version string // changes with the bytes of the source; empty: nothing shows that
 	device  uint64
+	system  int64  // of a local folder: the type of its file system
 	sparse  bool   // Data may include holes
 	md5     []byte // that the bytes must have, if any
 

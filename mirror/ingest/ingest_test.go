@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
@@ -39,11 +41,15 @@ type rig struct {
 
 // The cases share a cluster in real time, which the clock of the local disk needs.
 func TestJobs(t *testing.T) {
+	var st unix.Statfs_t
+	if unix.Statfs(os.TempDir(), &st) == nil && st.Type == unix.TMPFS_MAGIC { // whose files no job skips
+		t.Setenv("TMPDIR", "/var/tmp")
+	}
 	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3})
 	for name, test := range map[string]func(*rig){
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
-		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer,
+		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -306,6 +312,11 @@ func restores(r *rig) {
 	r.spec.At, r.spec.Exclude = time.Time{}, nil
 	must(Restore(r.Context(), r.fs, r.spec, r.listen()))
 	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[cache f] one [f]]")
+
+	r.spec.Only, r.spec.Path = []byte("cache"), []byte("/open")
+	must(r.fs.MkdirAll(r.Context(), root, "/open", 0o755))
+	must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	r.is(r.stat("").Mode&0o777, 0o700) // as the folder above it has kept others out
 }
 
 func TestChoiceOfABackup(t *testing.T) {
@@ -330,5 +341,19 @@ func TestOnlyARealNFSv4ACLIsLost(t *testing.T) {
 		if got := onlyMode(bytes.Join([][]byte{{0, 0, 0, 3}, ace(0, "OWNER@"), ace(0x40, "GROUP@"), last}, nil)); got != (i == 0) {
 			t.Errorf("%q: %v", last, got)
 		}
+	}
+}
+
+func seesStoresIntoAMapping(r *rig) {
+	r.sh("head -c 8192 /dev/urandom >db")
+	f := must(os.OpenFile(filepath.Join(r.dir, "db"), os.O_RDWR, 0))
+	defer f.Close()
+	page := must(unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED))
+	defer unix.Munmap(page)
+	for range 2 {
+		page[0]++
+		r.sh("true") // the ctime settles
+		r.run()
+		r.equal("db")
 	}
 }

@@ -34,7 +34,7 @@ func openLocal(ctx context.Context, j *job) (origin, error) {
 		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
 	}
 	l := &local{j, top.e.device}
-	if !isFUSE(top.fd) {
+	if top.e.system != unix.FUSE_SUPER_MAGIC {
 		return l, nil
 	}
 	// The source is in the same cluster if an inode there has its number and its time.
@@ -62,9 +62,11 @@ func isBelowClosed(dir string) bool {
 	return false
 }
 
-func isFUSE(fd int) bool {
+// systemOf returns the type of a file system, or 0.
+func systemOf(fd int) int64 {
 	var st unix.Statfs_t
-	return again(func() error { return unix.Fstatfs(fd, &st) }) == nil && st.Type == unix.FUSE_SUPER_MAGIC
+	_ = again(func() error { return unix.Fstatfs(fd, &st) })
+	return st.Type
 }
 
 func (l *local) feed(ctx context.Context, take func(*entry) error) error {
@@ -96,7 +98,7 @@ func (l *local) count(ctx context.Context, add func(int64)) error {
 // walk emits a folder. That stays open until its last entry is released.
 func (l *local) walk(ctx context.Context, dir *localFile, emit func(*entry)) {
 	e := dir.e
-	if e.err = dir.describe(ctx); e.err == nil && e.ID == uint64(l.top.Ino) && e.device != l.device && isFUSE(dir.fd) {
+	if e.err = dir.describe(ctx); e.err == nil && e.ID == uint64(l.top.Ino) && e.device != l.device && e.system == unix.FUSE_SUPER_MAGIC {
 		e.err = errors.New("it is the target: use --exclude")
 	}
 	if e.err != nil {

@@ -25,6 +25,7 @@ type localFile struct {
 	regular bool // by the listing
 	fd      int
 	opened  bool
+	timed   bool     // each later write changes its ctime
 	listing *os.File // owns fd, if it is set
 }
 
@@ -87,6 +88,7 @@ func (f *localFile) describe(ctx context.Context) error {
 	if err := f.open(ctx); err != nil {
 		return err
 	}
+	f.timed = f.regular && f.armTimes()
 	st, err := f.stat(0)
 	if err != nil {
 		return err
@@ -109,6 +111,12 @@ func (f *localFile) describe(ctx context.Context) error {
 		return fmt.Errorf("its extended attributes: %w", err)
 	}
 	switch e.Type() {
+	case dfs.TypeDir:
+		if e.in != nil && e.in.device == e.device { // on NFS, each statfs is a request
+			e.system = e.in.system
+		} else {
+			e.system = systemOf(f.fd)
+		}
 	case dfs.TypeLink:
 		e.Target, err = f.text(func(b []byte) (int, error) { return unix.Readlinkat(f.fd, "", b) })
 	case dfs.TypeFile:
@@ -122,7 +130,7 @@ func (f *localFile) describeBytes(ctx context.Context, st *unix.Statx_t) error {
 	if st.Size > dfs.FileMax {
 		return dfs.EFBIG
 	}
-	if e.Size = int64(st.Size); settled(e.Ctime) { // without the device, whose number changes with each mount
+	if e.Size = int64(st.Size); f.timed && settled(e.Ctime) { // without the device, whose number changes with each mount
 		e.version = fmt.Sprint(st.Ino, st.Size, st.Ctime.Sec, st.Ctime.Nsec, st.Mtime.Sec, st.Mtime.Nsec)
 	}
 	if f.findData(int64(st.Blocks) * 512); len(e.Data) == 0 {
@@ -133,6 +141,20 @@ func (f *localFile) describeBytes(ctx context.Context, st *unix.Statx_t) error {
 		return cmp.Or(f.ReadAt(ctx, buf, 0), f.unchanged())
 	}
 	return nil
+}
+
+// armTimes reports whether the next store into a shared mapping of the file will change its ctime. Only a store into a clean page
+// does, so this starts the write-back of dirty ones. File systems in memory have no clean pages.
+func (f *localFile) armTimes() bool {
+	switch f.e.in.system {
+	case unix.TMPFS_MAGIC, unix.RAMFS_MAGIC, unix.HUGETLBFS_MAGIC:
+		return false
+	case unix.OVERLAYFS_SUPER_MAGIC: // which passes only this call on
+		return again(func() error { return unix.Fdatasync(f.fd) }) == nil
+	}
+	return again(func() error {
+		return unix.SyncFileRange(f.fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
+	}) == nil
 }
 
 // settled reports whether another write would get another ctime. The clock of a file system has ticks of 10 ms, or of seconds.

@@ -87,7 +87,7 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	b.note("from %s", describe(b.snapshot))
-	b.private = slices.Contains(b.snapshot.Tags, restic.PrivateTag) && !b.targetIsClosed(ctx)
+	b.private = (slices.Contains(b.snapshot.Tags, restic.PrivateTag) || b.partIsBelowClosed(ctx)) && !b.targetIsClosed(ctx)
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)
 		b.note("it has excluded %q, which stays as it is", never)
@@ -97,6 +97,22 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// partIsBelowClosed reports whether a folder of the backup above the restored part may keep some users out.
+func (b *backup) partIsBelowClosed(ctx context.Context) bool {
+	for at, open := path.Clean("/"+string(b.Only)), errors.New("all can enter it"); at != "/"; {
+		at = path.Dir(at)
+		if !errors.Is(b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error {
+			if r.Mode&0o011 != 0o011 || slices.ContainsFunc(r.Xattrs, isACL) {
+				return dfs.EACCES
+			}
+			return open
+		}), open) {
+			return true
+		}
+	}
+	return false
 }
 
 func describe(s restic.Snapshot) string {

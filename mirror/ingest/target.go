@@ -79,11 +79,16 @@ func (j *job) keepClosed(top *entry) {
 	if top.Mode&^j.top.Mode&0o011 != 0 {
 		j.note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
 		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
-		top.Xattrs = slices.DeleteFunc(top.Xattrs, func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL })
+		top.Xattrs = slices.DeleteFunc(top.Xattrs, isACL)
+	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && j.top.Size == 0 {
+		j.note("the target becomes private, because a folder above the original kept some users out")
+		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, isACL)
 	} else if j.private && top.Mode&0o001 != 0 {
 		j.note("a folder above the source keeps some users out, but all can enter the target: close it, unless that is meant")
 	}
 }
+
+func isACL(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL }
 
 // targetIsClosed reports whether the target, or a folder above it, keeps some users out.
 func (j *job) targetIsClosed(ctx context.Context) bool {
