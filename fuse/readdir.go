@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"dfs"
+	"dfs/fuse/internal/uploads"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -66,7 +67,7 @@ func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, omit 
 		p.limit = int(input.Size) / (direntBytes + direntPlusBytes)
 	}
 	p.limit = max(1, min(p.limit, direntsMax))
-	err := fs.fill(r, fs.lister(&input.InHeader, ino), ino, &p)
+	err := fs.fill(r, &input.InHeader, ino, &p)
 	if err != nil && p.added == 0 {
 		return r.status(fs.orRemoved(input.NodeId, err, dfs.ENOENT))
 	}
@@ -90,8 +91,8 @@ type part struct {
 }
 
 // fill adds entries until the buffer is full or there are no more.
-func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) error {
-	for asked := 0; ; asked++ {
+func (fs *fileSystem) fill(r *request, h *gofuse.InHeader, ino dfs.Ino, p *part) error {
+	for asked, cred := 0, fs.lister(h, ino); ; asked++ {
 		cookie := p.place
 		if p.place <= afterDotDot {
 			cookie = 0
@@ -119,7 +120,10 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		}
 		for i := range list.Entries {
 			e := &list.Entries[i]
-			if p.omit != nil && p.omit(*e) {
+			if uploads.Is(e) {
+				p.lease = 0 // the kernel would show its cached listing to each user
+			}
+			if p.omit != nil && p.omit(*e) || uploads.Is(e) && uploads.Hidden(r, fs.client, fs.user(h), e.Ino) {
 				p.place = e.Cookie
 			} else if !p.put(gofuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}, &e.Attr) {
 				return nil

@@ -299,3 +299,20 @@ func TestS3AndAMountShareABucket(t *testing.T) {
 		t.Errorf("a removed file has left %s, %v", text, err)
 	}
 }
+
+func TestUploadsStopNoTarAndNoRemoval(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	dir := c.mount(t).dir
+	must(t, shellAs(0, dir, "chown 1001 . box; echo >box/f"))
+	_, err := client.Do(io.Discard, http.MethodPost, "box/k?uploads", nil)
+	must(t, err)
+	c.do(t, "snapshot", "create", "s")
+	for _, user := range []uint32{1001, 1002} {
+		must(t, shellAs(0, dir, "ls -A box | grep s3-uploads; cp -a box copy; rm -r copy"))
+		must(t, shellAs(user, dir, `for d in box .dfs-snapshots/s/box; do tar c $d >/dev/zero; du $d; test "$(ls -A $d)" = f; done`))
+	}
+	must(t, shellAs(0, dir, "chown -R 1001 box")) // as if the upload were the owner's
+	must(t, shellAs(1001, dir, "tar c box >/dev/zero; rm -r box"))
+}

@@ -136,6 +136,7 @@ var table = []row{
 	{"csi/cluster", ". auth csi/kube proto/adminpb proto/authpb internal/adminclient internal/cli internal/disk internal/mountinfo internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
 	{"fuse/internal/device", ". internal/heuristic internal/receipt internal/wait rpc"},
+	{"fuse/internal/uploads", ". client object"},
 	{"fuse/internal/lookups", "."},
 	{"fuse/internal/view", ". internal/takers internal/wait"},
 	{"fuse/internal/caller", ". internal/mountinfo internal/procfs internal/wait"},
