@@ -27,6 +27,7 @@ type frozen struct {
 	mu       turn.Mutex       // held over reads of the store, which wait for the disk
 	snapshot *pebble.Snapshot // nil after end
 	value    []byte           // the last value that Get returned
+	passed   afterScan
 }
 
 var _ meta.Reader = (*frozen)(nil)
@@ -38,7 +39,7 @@ func (f *frozen) using(fn func(r *reader) error) error {
 	if f.snapshot == nil {
 		return ErrReplaced
 	}
-	r := reader{src: f.snapshot}
+	r := reader{src: f.snapshot, passed: f.passed}
 	defer r.close()
 	return fn(&r)
 }

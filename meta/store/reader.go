@@ -22,7 +22,11 @@ type reader struct {
 	held   io.Closer // keeps the last value that Get returned
 	key    []byte    // reused for the prefixed key
 	recent *recent   // may be nil
+	passed afterScan // likewise
 }
+
+// afterScan gets the iterator and the bounds of a scan that has ended.
+type afterScan func(it *pebble.Iterator, lo, hi []byte)
 
 var _ meta.Reader = (*reader)(nil)
 
@@ -64,6 +68,9 @@ func (r *reader) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
+	if r.passed != nil {
+		defer r.passed(it, lo, hi)
+	}
 	for ok := it.First(); ok; ok = it.Next() {
 		v, err := it.ValueAndErr()
 		if err != nil {

@@ -6,7 +6,7 @@
 //
 // Lock order:
 //
-//	Store.opened > Store.mu > Store.frozenMu, frozen.mu
+//	Store.opened > Store.mu > Store.frozenMu, frozen.mu > tombstones.mu
 package store
 
 import (
@@ -146,6 +146,8 @@ type Store struct {
 	position Position
 
 	recent recent // written under mu by the goroutine with the only batch, which reads it without
+
+	tombstones tombstones
 
 	frozenMu sync.Mutex
 	frozen   map[*frozen]struct{} // open readers; new ones need mu too
@@ -324,7 +326,8 @@ func (s *Store) View(fn func(meta.Reader) error) error {
 func (s *Store) Frozen(fn func(meta.Reader, Position) error) error {
 	f := &frozen{}
 	s.mu.RLock()
-	f.snapshot = s.db.NewSnapshot()
+	db := s.db
+	f.snapshot, f.passed = db.NewSnapshot(), func(it *pebble.Iterator, lo, hi []byte) { s.tombstones.passed(db, it, lo, hi) }
 	p := s.position
 	s.frozenMu.Lock()
 	if s.frozen == nil {
@@ -429,7 +432,7 @@ func (s *Store) Install() (Position, error) {
 	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := errors.Join(s.thaw(), s.db.Close()); err != nil {
+	if err := errors.Join(s.thaw(), s.tombstones.closeDB(s.db)); err != nil {
 		return Position{}, fmt.Errorf("close %s: %w", s.dir, err)
 	}
 	err := s.fs.Rename(current, outgoing)
@@ -472,7 +475,7 @@ func (s *Store) Close() error {
 	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.flush(s.db), s.db.Close())
+	return errors.Join(s.flush(s.db), s.tombstones.closeDB(s.db))
 }
 
 // Abandon closes the store as a crash would: what was not flushed is lost. For tests.
@@ -482,7 +485,7 @@ func (s *Store) Abandon() error {
 	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.db.Close()
+	return s.tombstones.closeDB(s.db)
 }
 
 // pebbleLogger passes Pebble's messages to slog.
