@@ -173,7 +173,7 @@ func (o *Amend) apply(tx *tx) (Reply, error) {
 		m.Lock.Mode, m.Lock.Until = o.Lock.Mode, o.Lock.Until
 	}
 	if m.ID, p.In.Dirty = p.ID, true; o.SetsHold {
-		m.Lock.Hold = o.Lock.Hold
+		m.Lock.Hold, m.Lock.HoldOff = o.Lock.Hold, o.Lock.HoldOff
 	}
 	return Reply{}, err
 }

@@ -86,6 +86,8 @@ type Lock struct {
 	Until int64 // milliseconds since 1970
 	Mode  Mode
 	Hold  bool
+	// HoldOff says that a client has switched the hold off. S3 tells that from one that was never set.
+	HoldOff bool
 }
 
 // Pick names the version that a command changes, and what the leader has found of its retention.

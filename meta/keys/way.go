@@ -40,10 +40,16 @@ func (w *Way) IsPrivateTo(uid uint32) bool {
 	return len(w.Folders) == 0 || !slices.ContainsFunc(w.Folders[1:], func(dir *row.Inode) bool { return dir.UID != uid || !dir.S3.Uploads })
 }
 
-// Deepest returns the last folder on the way that has one of these paths, or 0. from is the path of the bucket.
-func (w *Way) Deepest(from string, paths map[string]bool) (folder dfs.Ino) {
+// Roots are the folders of buckets and access keys. A path lags behind a move. An inode lags behind a replacement, and older entries have none.
+type Roots struct {
+	Paths   map[string]bool
+	Folders map[uint64]bool
+}
+
+// Deepest returns the last folder on the way that is a root, or 0. from is the path of the bucket.
+func (w *Way) Deepest(from string, roots Roots) (folder dfs.Ino) {
 	for _, step := range w.Steps {
-		if from = strings.TrimSuffix(from, "/") + "/" + step.Name; paths[from] {
+		if from = strings.TrimSuffix(from, "/") + "/" + step.Name; roots.Paths[from] || roots.Folders[uint64(step.Ino)] {
 			folder = step.Ino
 		}
 	}

@@ -34,11 +34,11 @@ type batch struct {
 	req       *metapb.ChangeObjectsRequest
 	scopes    []*keys.Scope
 	commands  []meta.Command
-	root      string          // of the caller, if it removes keys
-	staying   map[string]bool // the paths of buckets and access keys, likewise
-	late      bool            // sharedPatience is over
-	unguarded bool            // the guard against wrong clocks allows deletions
-	ends      []func()        // undo what is locked and reserved
+	root      string     // of the caller, if it removes keys
+	staying   keys.Roots // likewise
+	late      bool       // sharedPatience is over
+	unguarded bool       // the guard against wrong clocks allows deletions
+	ends      []func()   // undo what is locked and reserved
 
 	versioned map[*metapb.ObjectChange]bool // its own bucket has versions, and not just one around it
 }
@@ -68,7 +68,7 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 	}
 	if slices.ContainsFunc(req.Changes, mayRemoveFolders) {
 		if b.root, err = l.rootOf(ctx); err == nil {
-			b.staying, err = l.rootPaths(ctx)
+			b.staying, err = l.allRoots(ctx)
 		}
 		if err != nil {
 			return nil, err

@@ -51,7 +51,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	})
 	out.Version, out.Old, out.Marker = uint64(o.Version), o.Old, o.Version != 0 && errors.Is(err, dfs.ENOENT)
 	if o.Lock != (object.Lock{}) {
-		out.Lock = &metapb.ObjectLock{Mode: uint32(o.Lock.Mode), Until: o.Lock.Until, Hold: o.Lock.Hold}
+		out.Lock = &metapb.ObjectLock{Mode: uint32(o.Lock.Mode), Until: o.Lock.Until, Hold: o.Lock.Hold, HoldOff: o.Lock.HoldOff}
 	}
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err

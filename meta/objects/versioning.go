@@ -17,7 +17,7 @@ import (
 )
 
 func lockOf(l *metapb.ObjectLock) object.Lock {
-	return object.Lock{Mode: object.Mode(l.GetMode()), Until: l.GetUntil(), Hold: l.GetHold()}
+	return object.Lock{Mode: object.Mode(l.GetMode()), Until: l.GetUntil(), Hold: l.GetHold(), HoldOff: l.GetHoldOff()}
 }
 
 // pick looks at the version that a change names. It also returns the inode that would become the key's file without it.
@@ -160,10 +160,11 @@ func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 
 // checkInner refuses a folder above a bucket with versions.
 func (l *Leader) checkInner(ctx context.Context, folder dfs.Ino) error {
+	l.follow(ctx) // it may just have moved there
 	own, _, err := l.folder(ctx, folder)
-	paths, pathsErr := l.rootPaths(ctx)
+	roots, pathsErr := l.allRoots(ctx)
 	return cmp.Or(err, pathsErr, l.group.ReadLong(ctx, func(v meta.View) error {
-		for path := range paths {
+		for path := range roots.Paths {
 			if _, inside := object.Below(own, path); inside && path != own {
 				ino, err := folderAt(v, path)
 				in, rowErr := v.InodeRow(dfs.Ino(ino))

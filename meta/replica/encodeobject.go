@@ -101,11 +101,11 @@ func objectLockToProto(l object.Lock) *logpb.ObjectLock {
 	if l == (object.Lock{}) {
 		return nil
 	}
-	return &logpb.ObjectLock{Mode: uint32(l.Mode), Until: l.Until, Hold: l.Hold}
+	return &logpb.ObjectLock{Mode: uint32(l.Mode), Until: l.Until, Hold: l.Hold, HoldOff: l.HoldOff}
 }
 
 func objectLockFromProto(l *logpb.ObjectLock) object.Lock {
-	return object.Lock{Mode: object.Mode(l.GetMode()), Until: l.GetUntil(), Hold: l.GetHold()}
+	return object.Lock{Mode: object.Mode(l.GetMode()), Until: l.GetUntil(), Hold: l.GetHold(), HoldOff: l.GetHoldOff()}
 }
 
 func pickToProto(p object.Pick) *logpb.Pick {

@@ -35,7 +35,7 @@ func bit(is bool) byte {
 
 func (m *VersionMarks) encode(b []byte) []byte {
 	b = binary.AppendUvarint(AppendString(binary.AppendUvarint(b, uint64(m.Bucket)), m.Key), uint64(m.ID))
-	b = binary.AppendVarint(binary.AppendVarint(append(b, byte(m.Lock.Mode), bit(m.Lock.Hold)), m.Lock.Until), m.LockedAt)
+	b = binary.AppendVarint(binary.AppendVarint(append(b, byte(m.Lock.Mode), bit(m.Lock.Hold)|bit(m.Lock.HoldOff)<<1), m.Lock.Until), m.LockedAt)
 	r := m.Rule
 	if r == nil {
 		return append(b, 0)
@@ -46,7 +46,8 @@ func (m *VersionMarks) encode(b []byte) []byte {
 
 func (m *VersionMarks) read(d *decoder) {
 	m.Bucket, m.Key, m.ID = dfs.Ino(d.Uvarint()), d.String(object.KeyMax), object.VersionID(d.Uvarint())
-	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(d.Byte()), Hold: d.Byte() != 0, Until: d.Varint()}, d.Varint()
+	mode, hold := d.Byte(), d.Byte()
+	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(mode), Hold: hold&1 != 0, HoldOff: hold&2 != 0, Until: d.Varint()}, d.Varint()
 	if status := object.Status(d.Byte()); status != 0 {
 		v := object.Versioning{Status: status, Locks: d.Byte() != 0, Mode: object.Mode(d.Byte()), Days: uint16(d.Uvarint()), Years: uint16(d.Uvarint())}
 		m.Rule = &VersionRule{v, d.Time(), d.Time()}

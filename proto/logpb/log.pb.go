@@ -6510,6 +6510,7 @@ type ObjectLock struct {
 	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
 	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
 	Hold          bool                   `protobuf:"varint,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	HoldOff       bool                   `protobuf:"varint,4,opt,name=hold_off,json=holdOff,proto3" json:"hold_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6561,6 +6562,13 @@ func (x *ObjectLock) GetUntil() int64 {
 func (x *ObjectLock) GetHold() bool {
 	if x != nil {
 		return x.Hold
+	}
+	return false
+}
+
+func (x *ObjectLock) GetHoldOff() bool {
+	if x != nil {
+		return x.HoldOff
 	}
 	return false
 }
@@ -7804,12 +7812,13 @@ const file_log_proto_rawDesc = "" +
 	"\x05above\x18\x04 \x03(\v2\x14.dfs.log.v1.EntranceR\x05above\x12$\n" +
 	"\x04pick\x18\x05 \x01(\v2\x10.dfs.log.v1.PickR\x04pick\x12\x12\n" +
 	"\x04next\x18\x06 \x01(\x04R\x04next\x12\x14\n" +
-	"\x05umask\x18\a \x01(\rR\x05umask\"J\n" +
+	"\x05umask\x18\a \x01(\rR\x05umask\"e\n" +
 	"\n" +
 	"ObjectLock\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x12\n" +
-	"\x04hold\x18\x03 \x01(\bR\x04hold\"P\n" +
+	"\x04hold\x18\x03 \x01(\bR\x04hold\x12\x19\n" +
+	"\bhold_off\x18\x04 \x01(\bR\aholdOff\"P\n" +
 	"\x04Pick\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06lapsed\x18\x02 \x01(\x03R\x06lapsed\x12\x16\n" +

@@ -831,6 +831,7 @@ type ObjectLock struct {
 	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
 	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
 	Hold          bool                   `protobuf:"varint,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	HoldOff       bool                   `protobuf:"varint,4,opt,name=hold_off,json=holdOff,proto3" json:"hold_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -882,6 +883,13 @@ func (x *ObjectLock) GetUntil() int64 {
 func (x *ObjectLock) GetHold() bool {
 	if x != nil {
 		return x.Hold
+	}
+	return false
+}
+
+func (x *ObjectLock) GetHoldOff() bool {
+	if x != nil {
+		return x.HoldOff
 	}
 	return false
 }
@@ -2420,12 +2428,13 @@ const file_objects_proto_rawDesc = "" +
 	"\x05locks\x18\x02 \x01(\bR\x05locks\x12\x12\n" +
 	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x12\n" +
 	"\x04days\x18\x04 \x01(\rR\x04days\x12\x14\n" +
-	"\x05years\x18\x05 \x01(\rR\x05years\"J\n" +
+	"\x05years\x18\x05 \x01(\rR\x05years\"e\n" +
 	"\n" +
 	"ObjectLock\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x12\n" +
-	"\x04hold\x18\x03 \x01(\bR\x04hold\"\x93\x01\n" +
+	"\x04hold\x18\x03 \x01(\bR\x04hold\x12\x19\n" +
+	"\bhold_off\x18\x04 \x01(\bR\aholdOff\"\x93\x01\n" +
 	"\x14SetVersioningRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x127\n" +

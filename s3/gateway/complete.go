@@ -44,6 +44,7 @@ func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultip
 		}
 	}
 	out.Bucket, out.Key, out.ETag = in.Bucket, in.Key, quoted(o.ETag())
+	r.setHeader("ETag", *out.ETag)
 	if sum := parseChecksum(o.Digest.Checksum); sum.algorithm != "" {
 		out.ChecksumType = new(sum.kind())
 		sum.into(&out)

@@ -84,7 +84,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		same := from.bucket.name == b.name && from.key == *in.Key
-		if same && !strings.Contains(*in.CopySource, "?versionId=") && in.MetadataDirective != types.MetadataDirectiveReplace {
+		if same && !strings.Contains(*in.CopySource, "?versionId=") && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
@@ -107,6 +107,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			sum := parseChecksum(digest.Checksum)
 			out.CopyObjectResult = &s3response.CopyObjectResult{ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), ChecksumType: sum.kind()}
 			out.VersionId, out.CopySourceVersionId = new(newVersion(o)), new(from.Version.String())
+			r.setHeader("ETag", *quoted(o.ETag()))
 			sum.into(out.CopyObjectResult)
 		}
 		return err

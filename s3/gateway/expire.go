@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -16,30 +17,31 @@ import (
 )
 
 // expireEvery is the longest time between two looks for old uploads. Several gateways may look at once.
-const expireEvery = time.Hour
+const expireEvery = 10 * time.Minute
 
 func (g *Gateway) expireLoop() {
-	for g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, min(expireEvery, g.cfg.UploadsIdle/2)) {
-		all, err := g.store.Buckets(g.ctx)
-		for _, b := range all {
-			uploads := g.allUploads(b)
-			since, failed := g.store.IdleBefore(g.ctx, g.cfg.UploadsIdle)
-			if failed != nil {
-				err = failed
-				break
-			}
-			err = cmp.Or(err, g.each(uploads, objects.Query{Delimiter: "/"}, func(user *metapb.ListedKey) error { return g.expire(uploads, user.Key, since) }))
-		}
-		if err != nil && g.ctx.Err() == nil {
+	every := min(expireEvery, cmp.Or(g.cfg.UploadsIdle/2, expireEvery))
+	for pause := min(every, claimFor); g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, pause); pause = every {
+		if err := g.expireAll(); err != nil && g.ctx.Err() == nil {
 			g.cfg.Logger.Warn("cannot remove old uploads", "err", err)
 		}
 	}
 }
 
-// allUploads returns the uploads of a bucket for root. The folder may have another owner by now.
-func (g *Gateway) allUploads(b *metapb.Bucket) objects.Bucket {
-	return g.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path}, Path: b.Path, Uploads: true})
+func (g *Gateway) expireAll() error {
+	all, first := g.store.Buckets(g.ctx)
+	for _, b := range all {
+		first = cmp.Or(first, g.each(g.allUploads(b), objects.Query{Delimiter: "/"}, func(user *metapb.ListedKey) error { return g.expire(g.asRoot(b), user.Key) }))
+	}
+	return first
 }
+
+// asRoot returns a bucket for root. The folder may have another owner by now.
+func (g *Gateway) asRoot(b *metapb.Bucket) objects.Bucket {
+	return g.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path}, Path: b.Path})
+}
+
+func (g *Gateway) allUploads(b *metapb.Bucket) objects.Bucket { return g.asRoot(b).Uploads() }
 
 // each calls fn for the keys of a listing. It passes over verdicts, so that one odd folder keeps no other uploads.
 func (g *Gateway) each(b objects.Bucket, q objects.Query, fn func(*metapb.ListedKey) error) error {
@@ -57,27 +59,31 @@ func (g *Gateway) each(b objects.Bucket, q objects.Query, fn func(*metapb.Listed
 	return err
 }
 
-// expire removes the uploads of a user that have not changed since a time. A crash may have left parts without a record.
-func (g *Gateway) expire(uploads objects.Bucket, user string, since int64) error {
-	ifIdle := func(parts string, remove func() error) error {
-		idle := true
-		err := uploads.Pages(g.ctx, objects.Query{Prefix: parts}, func(keys []*metapb.ListedKey) error {
-			idle = idle && !slices.ContainsFunc(keys, func(k *metapb.ListedKey) bool { return k.Mtime >= since })
-			return nil
-		})
+// expire removes the idle uploads of a user. What a crash has left of a completion or an abort goes at once: it counts for quotas.
+func (g *Gateway) expire(b objects.Bucket, user string) error {
+	since, err := g.store.IdleBefore(g.ctx, g.cfg.UploadsIdle)
+	if err != nil {
+		return err
+	}
+	uploads, inUse := b.Uploads(), map[string]bool{}
+	err = g.each(uploads, objects.Query{Prefix: user + object.RecordPrefix}, func(record *metapb.ListedKey) (err error) {
+		u, ok := object.UploadOf(record.Key)
+		if inUse[u.Parts()] = true; ok && record.Etag != object.EmptyETag {
+			if o, err := b.Find(g.ctx, u.Key, false); err == nil && o.Xattr(object.UploadXattr) == u.ID {
+				return removeUpload(g.ctx, uploads, u, object.Any)
+			}
+		}
+		idle := ok && g.cfg.UploadsIdle > 0 && record.Mtime < since
+		if idle {
+			err = uploads.Pages(g.ctx, objects.Query{Prefix: u.Parts()}, func(keys []*metapb.ListedKey) error {
+				idle = idle && !slices.ContainsFunc(keys, func(k *metapb.ListedKey) bool { return k.Mtime >= since })
+				return nil
+			})
+		}
 		if err != nil || !idle {
 			return err
 		}
-		return remove()
-	}
-	inUse := map[string]bool{}
-	err := g.each(uploads, objects.Query{Prefix: user + object.RecordPrefix}, func(record *metapb.ListedKey) error {
-		u, ok := object.UploadOf(record.Key)
-		if ok && record.Mtime < since {
-			return ifIdle(u.Parts(), func() error { return removeUpload(g.ctx, uploads, u, object.Any) })
-		}
-		inUse[u.Parts()] = true
-		return nil
+		return removeUpload(g.ctx, uploads, u, object.Any)
 	})
 	if err != nil {
 		return err
@@ -86,7 +92,7 @@ func (g *Gateway) expire(uploads objects.Bucket, user string, since int64) error
 		if inUse[folder.Key] {
 			return nil
 		}
-		return ifIdle(folder.Key, func() error { return removeAll(g.ctx, uploads, folder.Key) })
+		return removeOrphans(g.ctx, uploads, object.Upload{User: user, ID: path.Base(folder.Key)})
 	})
 }
 

@@ -112,9 +112,7 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 		}
 	})
 	g.wg.Go(g.lifecycleLoop)
-	if cfg.UploadsIdle > 0 {
-		g.wg.Go(g.expireLoop)
-	}
+	g.wg.Go(g.expireLoop)
 	return g
 }
 

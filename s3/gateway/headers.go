@@ -131,7 +131,7 @@ func quoted(etag string) *string { return new(`"` + etag + `"`) }
 
 func (*calls) GetObjectTagging(ctx context.Context, _, _, _ string) (map[string]string, error) {
 	r := requestOf(ctx)
-	o, err := r.find(r.bucket, r.wish(), false)
+	o, err := r.findTagged()
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (*calls) GetObjectTagging(ctx context.Context, _, _, _ string) (map[string]
 func (*calls) PutObjectTagging(ctx context.Context, _, _, _ string, tags map[string]string) error {
 	r := requestOf(ctx)
 	r.tags = tags
-	o, err := r.find(r.bucket, r.wish(), false)
+	o, err := r.findTagged()
 	if err != nil {
 		return err
 	}

@@ -114,9 +114,9 @@ func lockIn(header func(string) string) (*metapb.ObjectLock, error) {
 	case hold != "" && hold != "ON" && hold != "OFF":
 		return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgLegalHoldStatus, hold)
 	case mode > 0:
-		return &metapb.ObjectLock{Mode: uint32(mode), Until: until.UnixMilli(), Hold: hold == "ON"}, nil
+		return &metapb.ObjectLock{Mode: uint32(mode), Until: until.UnixMilli(), Hold: hold == "ON", HoldOff: hold == "OFF"}, nil
 	}
-	return &metapb.ObjectLock{Hold: hold == "ON"}, nil
+	return &metapb.ObjectLock{Hold: hold == "ON", HoldOff: hold == "OFF"}, nil
 }
 
 func checkFuture(l *metapb.ObjectLock) error {
@@ -146,14 +146,17 @@ func (r *request) readLock() (err error) {
 	return err
 }
 
+// hasHold reports whether a legal hold was ever set, on or off.
+func hasHold(o *objects.Object) bool { return o.Lock.GetHold() || o.Lock.GetHoldOff() }
+
 // tellLock adds the lock of an object to an answer, as far as the caller may read it.
 func (r *request) tellLock(o *objects.Object) {
 	if o.Lock.GetMode() != 0 && r.may(r.bucket, wish{action: "s3:GetObjectRetention", key: r.key, object: o}) == nil {
 		r.setHeader(modeHeader, modeNames[o.Lock.Mode])
 		r.setHeader(untilHeader, untilText(o.Lock))
 	}
-	if o.Lock.GetHold() && r.may(r.bucket, wish{action: "s3:GetObjectLegalHold", key: r.key, object: o}) == nil {
-		r.setHeader(holdHeader, "ON")
+	if hasHold(o) && r.may(r.bucket, wish{action: "s3:GetObjectLegalHold", key: r.key, object: o}) == nil {
+		r.setHeader(holdHeader, holdNames[o.Lock.Hold])
 	}
 }
 
@@ -205,8 +208,8 @@ func (r *request) putRetention() error {
 
 func (r *request) getLegalHold() error {
 	o, err := r.findLockable()
-	if err != nil {
-		return err
+	if err != nil || !hasHold(o) {
+		return cmp.Or(err, apiError(s3err.ErrNoSuchObjectLockConfiguration))
 	}
 	return r.marshal(legalHold{Status: holdNames[o.Lock.GetHold()]})
 }
@@ -216,7 +219,7 @@ func (r *request) putLegalHold() error {
 	if xml.Unmarshal(r.http.Request.Body(), &in) != nil || in.Status != "ON" && in.Status != "OFF" {
 		return apiError(s3err.ErrMalformedXML)
 	}
-	return r.amend(&metapb.ObjectChange{Lock: &metapb.ObjectLock{Hold: in.Status == "ON"}, SetsHold: true})
+	return r.amend(&metapb.ObjectChange{Lock: &metapb.ObjectLock{Hold: in.Status == "ON", HoldOff: in.Status == "OFF"}, SetsHold: true})
 }
 
 func (r *request) amend(change *metapb.ObjectChange) error {

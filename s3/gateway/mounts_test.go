@@ -205,6 +205,12 @@ func TestKeysAndBucketsFollowTheirFolders(t *testing.T) {
 	shows(t, ann, "", "Name", "new")
 	must(t, s.tree.Remove("anne/new"), s.tree.Mkdir("anne/new", 0o755), s.tree.WriteFile("anne/new/k", text, 0o644))
 	has(t, ann, "new/k", text)
+
+	must(t, s.root.Put("box/a/home/k", nil))
+	s.key(&metapb.AccessKey{Id: "inner"}, 0, "box/a/home")
+	must(t, s.tree.Rename("box/a", "box/b"), remove(s.root, "box/b/home/k"), errOf(s.tree.Stat("box/b/home")))
+	must(t, s.root.Put("own?versioning", versioningOf("Enabled")), s.tree.Rename("taken", "box/taken"))
+	refused(t, s.root.Put("box?versioning", versioningOf("Enabled")), "InvalidBucketState")
 }
 
 func TestRequestsThatMinIOServes(t *testing.T) {
@@ -233,6 +239,10 @@ func TestRequestsThatMinIOServes(t *testing.T) {
 	}
 	has(t, nobody, "box/k?response-content-disposition=attachment", text)
 	has(t, nobody, "box/k?session=1", text)
+	has(t, nobody, "box/k?response-content-type=application/pdf", text)
+	for _, kind := range []string{"text/html", "image/svg%2Bxml", "text/plain,text/html", "text/plain%3Ba=b,text/html"} {
+		refused(t, errOf(nobody.Get("box/k?response-content-type="+kind)), "400")
+	}
 
 	req, err := s.root.Request(http.MethodPut, "box/proxied", text, "Expect", "100-continue")
 	must(t, err)

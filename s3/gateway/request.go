@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -108,11 +109,14 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	r.tell(utils.ContextKeyAccount, auth.Account{})
 	r.tell(utils.ContextKeyParsedAcl, auth.ACL{})
 	r.tell(utils.ContextKeyRegion, r.region())
-	if r.form == nil && !r.asks("response-content-type") { // with that one, a stranger's link could turn an upload into a page
+	if r.form == nil && (!r.asks("response-content-type") || passiveType.MatchString(r.parameter("response-content-type"))) {
 		utils.ContextKeyPublicBucket.Delete(&r.routed)
 	}
 	return r.operation.serve(r)
 }
+
+// passiveType matches the content types that anybody may ask for. With others, a stranger's link could turn an upload into a page.
+var passiveType = regexp.MustCompile(`(?i)^((image|audio|video|font)/[\w.-]+|text/(plain|csv)|(application|binary)/(octet-stream|force-download|pdf|json|g?zip|vnd\.[\w.-]+))(; ?charset=[\w-]+)?$`)
 
 // tell sets a value that the library reads.
 func (r *request) tell(key utils.ContextKey, value any) { key.Set(&r.routed, value) }

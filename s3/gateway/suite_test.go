@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -19,6 +20,8 @@ import (
 	"dfs/proto/metapb"
 )
 
+var sleepers = flag.Bool("sleepers", false, "TestSuiteOfVersitygw runs the cases that wait for the end of a retention, and no others")
+
 // TestSuiteOfVersitygw runs the library's own tests of S3. testdata/skipped says which it leaves out, and why.
 // scripts/test runs it, in a network of its own.
 func TestSuiteOfVersitygw(t *testing.T) {
@@ -31,7 +34,7 @@ func TestSuiteOfVersitygw(t *testing.T) {
 	s.playAdmin()
 	for i, name := range slices.Sorted(maps.Keys(cases)) {
 		t.Run(name, func(t *testing.T) {
-			if reason := reasonToSkip(string(text), name); reason != "" {
+			if reason := reasonToSkip(string(text), name); *sleepers && !strings.Contains(reason, "-sleepers") || !*sleepers && reason != "" {
 				t.Skip(reason)
 			}
 			id := fmt.Sprint("case-", i) // no case sees the buckets that another has left

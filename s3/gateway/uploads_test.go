@@ -92,9 +92,10 @@ func TestNextRequestEndsTheWorkOfADeadGateway(t *testing.T) {
 	refused(t, remove(s.root, "box/other?uploadId="+u.ID), "NoSuchUpload")
 	repeat := func() { must(t, complete(s.root, "k", u.ID, "part")) }
 	abort := func() { refused(t, remove(s.root, "box/k?uploadId="+u.ID), "NoSuchUpload") }
+	must(t, s.expireAll())
 	repeat()
 	for _, left := range [][]string{{u.Parts() + "00001", u.Record()}, {u.Parts() + "00001"}} {
-		for _, next := range []func(){repeat, abort} {
+		for _, next := range []func(){repeat, abort, func() { must(t, s.expireAll()) }} {
 			for _, key := range left {
 				must(t, errOf(uploads.Join(t.Context(), objects.Target{Key: key}, object.Digest{ETag: "claim"})))
 			}

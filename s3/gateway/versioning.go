@@ -106,10 +106,19 @@ func (r *request) missing(b *bucket, w *wish, err error) error {
 		return refusal(http.StatusBadRequest, "InvalidRequest", "The source of a copy cannot be a delete marker.")
 	case is && (w.version != "" || r.asks("tagging", "retention", "legal-hold")):
 		return apiError(s3err.ErrMethodNotAllowed)
-	case errors.Is(err, dfs.ENOENT) && r.namesVersion(b, w):
+	case errors.Is(err, dfs.ENOENT) && w.version != "":
 		return s3err.GetNoSuchVersionErr(w.key, w.version)
 	}
 	return r.failure(err)
+}
+
+// findTagged is find for the operations on tags. The library names only a version that the client has named.
+func (r *request) findTagged() (*objects.Object, error) {
+	o, err := r.find(r.bucket, r.wish(), false)
+	if err == nil && r.parameter("versionId") == "" {
+		r.tellVersion(o.Version)
+	}
+	return o, err
 }
 
 // namesVersion is false for the version "null" in a bucket without versions: that is the object itself.

@@ -165,6 +165,20 @@ func TestVersionsFollowTheModel(t *testing.T) {
 	s.check()
 }
 
+// test/s3compare has found these.
+func TestVersionsAnswerAsMinIO(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	refused(t, errOf(s.root.Get("box/k?versionId=null")), "NoSuchVersion")
+	must(t, s.root.Put("box", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"), s.root.Put("box/off", nil, holdHeader, "OFF"))
+	if put, tags := versionFrom(t, s.root, http.MethodPut, "box/k", ""), versionFrom(t, s.root, http.MethodGet, "box/k?tagging", ""); put != tags {
+		t.Errorf("the tags are of version %q, want %q", tags, put)
+	}
+	refused(t, errOf(s.root.Get("box/k?legal-hold")), "NoSuchObjectLockConfiguration")
+	shows(t, s.root, "box/off?legal-hold", "Status", "OFF")
+	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k", "X-Amz-Tagging-Directive", "REPLACE", "X-Amz-Tagging", "a=b"))
+}
+
 func TestMountsKeepVersions(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
