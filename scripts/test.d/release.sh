@@ -2,7 +2,7 @@
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
 long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts,faults,hour})
-release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test package-test kubernetes-test guest guest-debian)
+release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test s3-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
 faults='TestPartitions|TestKillsOfEveryDaemonInTurn|TestDamagedFilesAreRepaired|TestPowerCuts|TestUsersReadWhatTheModelAllows'
@@ -15,7 +15,7 @@ part_long_packages() {
   phase "crashes of the chunk store" tests . -run CrashLosesNothing ./chunk -crash.seeds 200
   phase "twelve disks" tests . -run RatesOfTwelveDisks ./chunk/server -full
   phase "PostgreSQL through 24 takeovers" tests . -run Postgres ./internal/mounthost -rounds 4
-  phase "a million keys at the gateway" tests s3 "${own_network[@]}" -run PageAmongManyKeys ./gateway -keys 1000000
+  phase "a million keys at the gateway" tests s3 "${own_network[@]}" -run 'PageAmongManyKeys|PageBesideManyVersions' ./gateway -keys 1000000
   phase "rounds among 20,000 files" tests mirror -run 'CallsAndBytes|LongLink' ./daemon -files 20000
   phase "deltas in a folder of a million" tests . -run CostOfADelta ./meta -delta.files 1000000
   phase "race: S3 gateway" race s3 "${own_network[@]}" ./...
@@ -27,7 +27,7 @@ part_long_packages() {
 part_long_clusters() {
   phase "random histories" tests . -run RandomHistoriesInVirtualTime ./test/cluster -history.seed 0 -history.seeds 1000 &
   phase "appends and names" tests . -run 'AppendsInVirtualTime|NamesCountAtOnce' ./test/cluster -history.seed 0 -append.seeds 20 -names.rounds 2000
-  phase "objects" tests . -run 'ObjectsAreLinearizable|PageOfALargeFolder' ./test/cluster -objects.seeds 100 -objects.keys 1000000
+  phase "objects" tests . -run '(Objects|Versions)AreLinearizable|PageOfALargeFolder' ./test/cluster -objects.seeds 100 -objects.keys 1000000
   phase "short sessions" tests . -run HourOfShortSessions ./test/cluster -short.sessions 10000
 }
 
@@ -88,6 +88,11 @@ part_fuzz() {
 part_upgrade_test() { phase "upgrade from the last release" scripts/upgrade-test; }
 
 part_backup_test() { phase "backups of a deleted cluster" scripts/backup-test; }
+
+part_s3_test() {
+  phase "versitygw's cases that wait for a retention" tests s3 -tags suite "${own_network[@]}" -run SuiteOfVersitygw ./gateway -sleepers &
+  phase "MinIO's answers, and its users' programs" scripts/s3-test
+}
 
 part_package_test() { phase "packages" scripts/package-test; }
 

@@ -20,13 +20,16 @@ import (
 	"dfs/object"
 )
 
-var objectSeeds = flag.Int("objects.seeds", 1, "histories of TestObjectsAreLinearizable")
+var objectSeeds = flag.Int("objects.seeds", 1, "histories of TestObjectsAreLinearizable and TestVersionsAreLinearizable")
 
 // objectCall is a call on the one key of a history, with its result. An empty text is no object.
 type objectCall struct {
 	reads, conditional bool
 	want, text         string
 	refused, unsure    bool
+
+	erases bool     // the version with the text
+	listed []string // the texts of all versions
 }
 
 var objectModel = porcupine.Model{
@@ -83,11 +86,17 @@ func mountCaller(tree *files.FS) objectCaller {
 
 // Two gateways and two mounts use one key, while leaders and chunk servers die and the gateways lose their links.
 func TestObjectsAreLinearizable(t *testing.T) {
+	checkObjectHistories(t, objectModel, func(g, other gateway, tree, otherTree *files.FS) []objectCaller {
+		return []objectCaller{g.caller(), other.caller(), mountCaller(tree), mountCaller(otherTree)}
+	})
+}
+
+func checkObjectHistories(t *testing.T, model porcupine.Model, callers func(g, other gateway, tree, otherTree *files.FS) []objectCaller) {
 	for seed := range uint64(*objectSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
 				other := gatewayOn(c.cuttable(t, "other"))
-				history := recordObjectCalls(seed, []objectCaller{g.caller(), other.caller(), mountCaller(tree), mountCaller(c.bucketFolder(c.Client()))}, func() {
+				history := recordObjectCalls(seed, callers(g, other, tree, c.bucketFolder(c.Client())), func() {
 					for i, wire := range []*Wire{g.wire, other.wire, g.wire} {
 						victim := []string{c.Leader(), "chunk-2"}[i%2]
 						awaitBeat(2 * time.Second)
@@ -100,7 +109,7 @@ func TestObjectsAreLinearizable(t *testing.T) {
 						c.WaitHealthy()
 					}
 				})
-				if t.Logf("%d calls", len(history)); len(history) < 50 || !porcupine.CheckOperations(objectModel, history) {
+				if t.Logf("%d calls", len(history)); len(history) < 50 || !porcupine.CheckOperations(model, history) {
 					t.Errorf("no order explains %+v", history)
 				}
 			})

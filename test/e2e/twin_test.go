@@ -38,9 +38,10 @@ type twin struct {
 	local  string // has "now", and "then" for the snapshot of this round
 	serial int
 
-	quotas  map[string]bool   // by top. Only these have a border between rounds
-	borders map[string]bool   // by top
-	objects map[string]string // by key below o/
+	quotas   map[string]bool   // by top. Only these have a border between rounds
+	borders  map[string]bool   // by top
+	objects  map[string]string // by key below o/
+	versions map[string]string // by the target of a GET, in the bucket "kept"
 }
 
 // twinTops are the folders that get borders. The first has a trash, and the second is setgid.
@@ -50,12 +51,13 @@ func TestAllFeaturesAgreeWithALocalTwin(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1})
-	w := &twin{Rand: rand.New(rand.NewPCG(*twinSeed, 0)), t: t, c: c, local: t.TempDir(), quotas: map[string]bool{}, borders: map[string]bool{}, objects: map[string]string{}}
+	w := &twin{Rand: rand.New(rand.NewPCG(*twinSeed, 0)), t: t, c: c, local: t.TempDir(), quotas: map[string]bool{}, borders: map[string]bool{}, objects: map[string]string{}, versions: map[string]string{}}
 	_, w.s3 = c.localS3(t)
 	w.mounts = []*mount{c.mount(t), c.mount(t)}
 	must(t, shellAs(0, w.local, "chmod 755 . ..; mkdir now"))
 	w.both(0, "chmod 755 .; mkdir -p o t/a t/b t/c; chgrp 1001 t/b; chmod g+s t/b")
 	c.do(t, "trash", "set", w.onDFS("t/a"), "1d", "--all")
+	w.addVersionedBucket()
 	for round, began := 0, time.Now(); round < *twinRounds || time.Since(began) < *twinFor; round++ {
 		t.Logf("round %d of seed %d", round, *twinSeed)
 		w.round(fmt.Sprint("s", round), round%10 == 2)
@@ -78,12 +80,13 @@ func (w *twin) round(snapshot string, long bool) {
 	w.link()
 	w.quota()
 	w.putObjects()
+	w.changeVersions()
 	w.c.do(w.t, "snapshot", "create", snapshot)
 	must(w.t, shellAs(0, w.local, "rm -rf then; cp -a now then"))
 	objects, own := maps.Clone(w.objects), w.top()
 	hasOwn := w.border(own, "snapshot", "create", "own", "--path", w.onDFS(own))
 
-	steps := []func(){w.link, w.link, w.move, w.scatter, w.quota, w.quota, w.clone, w.clone, w.remove, w.closeAndRemove, w.untrash, w.takeOver, w.writeObject, w.label}
+	steps := []func(){w.link, w.link, w.move, w.scatter, w.quota, w.quota, w.clone, w.clone, w.remove, w.closeAndRemove, w.untrash, w.takeOver, w.writeObject, w.label, w.changeVersions}
 	if long {
 		steps = append(steps, w.defragment)
 	}
@@ -101,6 +104,9 @@ func (w *twin) round(snapshot string, long bool) {
 
 	top := w.top()
 	undo := w.c.do(w.t, "snapshot", "restore", w.onDFS(top), "--at", snapshot, "--yes") + w.c.do(w.t, "snapshot", "restore", w.onDFS("o"), "--at", snapshot, "--yes")
+	undo += w.c.do(w.t, "snapshot", "restore", w.onDFS("v"), "--at", snapshot, "--yes")
+	must(w.t, shellAs(0, w.local, "rm -r now/v; cp -a then/v now/v"))
+	w.checkVersions()
 	w.objects = objects
 	w.checkObjects("o")
 	w.both(0, "rm -rf copy; cp -a o copy")
@@ -167,7 +173,7 @@ func (w *twin) walk(top string, fn func(path string, mode fs.FileMode, st *sysca
 // paths lists the names of one type below the tops.
 func (w *twin) paths(kind fs.FileMode) (list []string) {
 	w.walk(w.local+"/now/", func(path string, mode fs.FileMode, _ *syscall.Stat_t) {
-		if mode.Type() == kind && strings.Count(path, "/") > 1 {
+		if mode.Type() == kind && strings.Count(path, "/") > 1 && !strings.HasPrefix(path, "v/") {
 			list = append(list, path)
 		}
 	})
@@ -352,4 +358,53 @@ func (w *twin) checkObjects(folder string) {
 			w.t.Fatalf("%s/%s has %q and %v (%v), want %q", folder, key, &body, header, err, want)
 		}
 	}
+}
+
+// addVersionedBucket serves the folder v as the bucket "kept", with a quota and a trash.
+func (w *twin) addVersionedBucket() {
+	w.both(0, "mkdir v")
+	w.c.do(w.t, "quota", "set", w.onDFS("v"), "1G")
+	w.c.do(w.t, "trash", "set", w.onDFS("v"), "1d", "--all")
+	w.c.do(w.t, "s3", "bucket", "add", "kept", "/box/v")
+	must(w.t, w.s3.Put("kept?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+}
+
+// changeVersions puts objects, and changes each in another way. The twin has only the current files.
+func (w *twin) changeVersions() {
+	ways := []string{"echo more >>$f", "echo other >$f", "rm $f", "mv $f v/moved", "ln -f $f v/link; echo more >>v/link; rm v/link", "rm -r v/d",
+		"rm -rf v/e; mv v/d v/e", "mv $f " + w.newName(w.top()), "cp " + w.some(0) + " $f", "rm -rf v/e; $clone v/d v/e; echo more >>$f"}
+	for _, way := range w.Perm(len(ways))[:5] {
+		key := fmt.Sprint("d/", w.IntN(2))
+		text := w.newName(key)
+		w.both(0, "mkdir -p v/d; : >>v/%s", key) // the object keeps this mode
+		h, err := w.s3.Do(&strings.Builder{}, "PUT", "kept/"+key, []byte(text))
+		must(w.t, errors.Join(err, os.WriteFile(w.local+"/now/v/"+key, []byte(text), 0)))
+		w.versions["kept/"+key+"?versionId="+h.Get("X-Amz-Version-Id")] = text
+		if w.IntN(2) == 0 { // the removal of a marker brings the file back
+			w.each(w.user(), "rm v/"+key, ":")
+			h, _ = w.s3.Do(&strings.Builder{}, "HEAD", "kept/"+key, nil)
+			_, err = w.s3.Do(&strings.Builder{}, "DELETE", "kept/"+key+"?versionId="+h.Get("X-Amz-Version-Id"), nil)
+			must(w.t, err)
+		}
+		line := "f=v/" + key + "; " + ways[way]
+		w.each(0, "clone='dfs clone'; "+line, "clone='cp -a'; "+line)
+	}
+	w.checkVersions()
+}
+
+// checkVersions reads each version that S3 has written, and removes some of the old ones if there are many.
+func (w *twin) checkVersions() {
+	for _, target := range slices.Sorted(maps.Keys(w.versions)) {
+		if got, err := w.s3.Get(target); string(got) != w.versions[target] {
+			w.t.Fatalf("%s has %q (%v), want %q", target, got, err, w.versions[target])
+		}
+		if key, _, _ := strings.Cut(target, "?"); len(w.versions) > 12 {
+			if current, _ := w.s3.Get(key); string(current) != w.versions[target] {
+				_, err := w.s3.Do(&strings.Builder{}, "DELETE", target, nil)
+				must(w.t, err)
+				delete(w.versions, target)
+			}
+		}
+	}
+	w.compare(w.onDFS("v"), "now/v", true)
 }

@@ -181,6 +181,36 @@ func run(args []string, rounds int, span time.Duration) error {
 		fmt.Println()
 	}
 	fmt.Printf("\nThe times are the server's processor time for a request. The MD5 of 16 MiB alone takes %d µs.\n", timeOfMD5().Microseconds())
+	if servers[0].name != "dfs" {
+		return nil
+	}
+	return compareVersions(servers[0], rounds, span)
+}
+
+// compareVersions measures small PUTs in turns, into a bucket without versions and one with them.
+func compareVersions(s server, rounds int, span time.Duration) error {
+	err := cmp.Or(s.Put("plain", nil), s.Put("versions", nil), s.Put("versions?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	for _, keys := range []string{"new", "replaced"} {
+		var results [2]result
+		var ratios []float64
+		for round := range rounds {
+			for i, bucket := range []string{"plain", "versions"} {
+				put := func(c *s3client.Client, n int64) error {
+					if keys == "new" {
+						return c.Put(bucket+"/new/"+rand.Text(), data[:smallBytes])
+					}
+					return c.Put(fmt.Sprint(bucket, "/replaced/", n%smallKeys), data[:smallBytes])
+				}
+				if err = cmp.Or(err, results[i].measure(workload{keys, 8, 20_000, 1, put}, s, span)); err != nil {
+					return err
+				}
+			}
+			ratios = append(ratios, results[1].rates[round]/results[0].rates[round])
+		}
+		slices.Sort(ratios)
+		fmt.Printf("With versions, PUTs of %s keys have %.2f of the rate (%.2f to %.2f), and take %d µs against %d µs.\n", keys, ratios[rounds/2], ratios[0], ratios[rounds-1],
+			results[1].busy.Microseconds()/max(results[1].requests, 1), results[0].busy.Microseconds()/max(results[0].requests, 1))
+	}
 	return nil
 }
 

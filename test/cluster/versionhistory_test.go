@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/anishathalye/porcupine"
+
+	"dfs"
+	"dfs/client/files"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// markerText begins the text of a delete marker. Only its maker knows the rest.
+const markerText = "marker of "
+
+// versionModel has the texts of the key's versions, the newest first.
+var versionModel = porcupine.Model{
+	Init:  func() any { return []string(nil) },
+	Equal: func(a, b any) bool { return slices.Equal(a.([]string), b.([]string)) },
+	Step: func(state, input, _ any) (bool, any) {
+		all, call, current := state.([]string), input.(objectCall), ""
+		if len(all) > 0 && !strings.HasPrefix(all[0], markerText) {
+			current = all[0]
+		}
+		switch {
+		case call.listed != nil:
+			return slices.EqualFunc(all, call.listed, func(a, b string) bool { return a == b || b == markerText && strings.HasPrefix(a, b) }), all
+		case call.reads:
+			return call.text == current, all
+		case call.erases && !slices.Contains(all, call.text), call.conditional && call.want != current:
+			return call.refused || call.unsure, all
+		case call.erases:
+			return !call.refused, slices.DeleteFunc(slices.Clone(all), func(text string) bool { return text == call.text })
+		}
+		return !call.refused, append([]string{call.text}, all...)
+	},
+}
+
+func (g gateway) getVersion(key string, id object.VersionID) (string, error) {
+	o, err := g.FindVersion(g.t.Context(), key, id, true)
+	if err != nil {
+		return "", err
+	}
+	r, err := g.store.Open(g.t.Context(), o, 0, o.Size())
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	b, err := io.ReadAll(r)
+	return string(b), err
+}
+
+// versionCaller lists all versions, and removes some by their ids. texts has the text of each id that any caller has seen.
+func (g gateway) versionCaller(texts *sync.Map) objectCaller {
+	ctx, seen := g.t.Context(), []*metapb.ListedKey(nil)
+	return func(kind int, text string) (call objectCall, err error) {
+		if kind == 1 {
+			ids, errs := g.RemoveVersions(ctx, objects.Removal{Key: "k"})
+			texts.Store(uint64(ids[0]&^object.MarkerBit), markerText+text)
+			return objectCall{text: markerText + text}, errs[0]
+		}
+		if kind > 1 && len(seen) > 0 {
+			id := seen[min(max(kind-3, 0), len(seen)-1)].Version
+			if text, known := texts.Load(id); known {
+				err = g.Remove(ctx, objects.Removal{Key: "k", Version: object.VersionID(id)})[0]
+				return objectCall{erases: true, text: text.(string), refused: errors.Is(err, dfs.ENOENT)}, err
+			}
+		}
+		page, err := g.List(ctx, objects.Query{Prefix: "k", Versions: true, Limit: object.PageMax})
+		seen, call = page.GetKeys(), objectCall{reads: true, listed: []string{}}
+		for i, k := range seen {
+			text, known := texts.Load(k.Version)
+			if k.Ino == 0 {
+				text = markerText
+			} else if !known || i < 2 {
+				if text, err = g.getVersion("k", object.VersionID(k.Version)); err != nil {
+					return objectCall{reads: true, unsure: true}, err
+				} else if before, _ := texts.LoadOrStore(k.Version, text); before != text {
+					g.t.Errorf("the id %x has named %q, and now %q", k.Version, before, text)
+				}
+			}
+			call.listed = append(call.listed, text.(string))
+		}
+		return call, err
+	}
+}
+
+// withMarkers names the delete markers of a caller that knows no versions.
+func withMarkers(caller objectCaller) objectCaller {
+	return func(kind int, text string) (objectCall, error) {
+		call, err := caller(kind, text)
+		if !call.reads {
+			call.text = cmp.Or(call.text, markerText+text)
+		}
+		return call, err
+	}
+}
+
+// The same faults as in TestObjectsAreLinearizable.
+func TestVersionsAreLinearizable(t *testing.T) {
+	checkObjectHistories(t, versionModel, func(g, other gateway, tree, _ *files.FS) []objectCaller {
+		var texts sync.Map
+		g.ok("versioning", g.SetVersioning(g.t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		mount := mountCaller(tree)
+		return []objectCaller{g.versionCaller(&texts), other.versionCaller(&texts), withMarkers(g.caller()), func(kind int, text string) (objectCall, error) {
+			return mount(kind^1, text) // it writes less often, so that the removals keep up
+		}}
+	})
+}
