@@ -102,6 +102,9 @@ func (r *run) write(bucket kind, k, source *key) string {
 		if strings.Contains(r.do("HEAD", from, ""), `-1"`) { // dfs keeps the ETag of parts
 			return ""
 		}
+		if k == source && strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // MinIO would change the version in place
+			return ""
+		}
 		if slices.Contains(headers, "X-Amz-Tagging") { // MinIO takes the tags also without it
 			headers = append(headers, "X-Amz-Tagging-Directive", "REPLACE")
 		}
@@ -130,6 +133,9 @@ func (r *run) bypass() []string { return r.atTimes("X-Amz-Bypass-Governance-Rete
 func (r *run) remove(k *key) string {
 	query, element := "", ""
 	if id := r.id(k); r.IntN(2) == 0 || !r.exists(k) {
+		if id == "null" && r.do("HEAD", k.path+"?versionId=null", "") == "405" { // MinIO would leave a marker
+			return ""
+		}
 		query, element = "?versionId="+id, tag("VersionId", id)
 	}
 	if r.IntN(3) == 0 {
