@@ -3,6 +3,7 @@ package meta
 import (
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // apply changes at most extentsEach extents. Reply.More says that there are more, and that the same command
@@ -18,7 +19,7 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	}
 	end := o.Off + o.Len
 	changes := o.Mode&dfs.FallocKeepSize == 0 && end > in.Size
-	if holes && (isSettled(in) || in.S3.DigestRow) {
+	if holes && (versions.IsSettled(in) || in.S3.DigestRow) {
 		err = tx.v.eachRowIn(in, o.Off, end, func(dfs.Extent) bool { changes = true; return false })
 	}
 	if err == nil && changes {

@@ -19,15 +19,17 @@ type vacated struct {
 	part string
 }
 
-// vacate notes that a file is about to lose a name, and returns its key; nil if that has no versions.
+// vacate notes that an inode is about to lose a name, and returns its key; nil if that has no versions.
 func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
-	if dir.S3.Versions.Bucket == 0 || !in.IsFile() {
+	if dir.S3.Versions.Bucket == 0 {
 		return nil, nil
 	}
 	part, ok := versions.PartOf(name, in)
 	k, err := versions.At(tx.t, dir, part)
 	if !ok || k == nil {
 		return nil, err
+	} else if in.IsDir() {
+		return nil, k.LeaveFolder(tx.t, in, dir, tx.c.Time)
 	}
 	tx.vacated = append(tx.vacated, vacated{k, dir, part})
 	return k, nil
@@ -148,19 +150,13 @@ func (tx *tx) newVersionID(in *row.Inode) object.VersionID {
 	return object.NewVersionID(tx.c.Time, uint64(in.Ino), ^in.Change)
 }
 
-// isSettled reports whether S3 has written a file or fixed its id. Other files keep no version at each write or rename: a
-// database would make millions.
-func isSettled(in *row.Inode) bool {
-	return in.IsFile() && (in.S3.Digest.ETag != "" || in.S3.Versions.ID != 0)
-}
-
 // keepBytes comes before a change of a file's bytes. all says that none of them stays.
 func (tx *tx) keepBytes(in *row.Inode, all bool) (err error) {
 	var copied object.Digest
 	if in.S3.DigestRow && in.Written != 0 {
 		copied, err = (&KeyReader{V: tx.v}).Digest(in)
 	}
-	if all || isSettled(in) || copied.ETag != "" {
+	if all || versions.IsSettled(in) || copied.ETag != "" {
 		err = cmp.Or(err, tx.keepVersion(in))
 		in.S3.Versions = row.VersionMarks{}
 	}
@@ -169,7 +165,7 @@ func (tx *tx) keepBytes(in *row.Inode, all bool) (err error) {
 
 // keepNamed comes before a file gets another name. A restore only renames the copy that it has just made.
 func (tx *tx) keepNamed(in *row.Inode) error {
-	if !isSettled(in) || tx.tally == nil && in.S3.Versions.ID == 0 {
+	if !versions.IsSettled(in) || tx.tally == nil && in.S3.Versions.ID == 0 {
 		return nil
 	}
 	return tx.keepVersion(in)
@@ -193,16 +189,22 @@ func (tx *tx) enterVersions(in, dir *row.Inode) {
 	}
 	switch tx.c.Op.(type) {
 	case *Rename, *Link, *Untrash:
-		if bucket != 0 && m.ID <= object.NullVersion && isSettled(in) {
+		if bucket != 0 && m.ID <= object.NullVersion && versions.IsSettled(in) {
 			m.ID = tx.newVersionID(in)
 		}
 	}
 }
 
-// mayMoveKeys refuses the rename of a folder that would change keys with versions, so that mv(1) copies its files.
-func mayMoveKeys(in, from, to *row.Inode) error {
-	if in.IsDir() && (in.Size > 0 || in.S3.Versions.Bucket == in.Ino) && from.S3.Versions.Bucket|to.S3.Versions.Bucket != 0 {
-		return dfs.EXDEV
+// mayCopy refuses a client's change that copies a version, while a quota is exceeded. No grant covers such copies.
+func (tx *tx) mayCopy(in *row.Inode, copies bool) error {
+	if !copies || tx.tally == nil {
+		return nil
 	}
-	return nil
+	ids, err := tx.v.QuotaIDs(in.Account())
+	for _, id := range ids {
+		if q, err := tx.v.Quota(id); err != nil || q != nil && min(q.Room(tx.c.Time).Bytes, q.Room(tx.c.Time).Files) < 0 {
+			return orVerdict(err, dfs.EDQUOT)
+		}
+	}
+	return err
 }

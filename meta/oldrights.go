@@ -8,7 +8,7 @@ import (
 	"dfs/meta/row"
 )
 
-// OldRights bounds the permissions of an object that is copied from a snapshot. That is how users of S3 restore a file, so the
+// OldRights bounds the permissions of an object that is copied from a snapshot or an old version. That is how users of S3 restore a file, so the
 // copy must get no reader whom the original kept out. The zero value bounds nothing.
 type OldRights struct {
 	Mode   uint32 // with the type

@@ -219,11 +219,12 @@ func (r *renaming) allowed() error {
 	if !exchange && r.target != nil && r.target.IsDir() && r.target.Size > 0 {
 		return dfs.ENOTEMPTY
 	}
-	if err := cmp.Or(versions.CheckEmpty(r.tx.t, r.target), mayMoveKeys(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode)); err != nil {
+	if err := cmp.Or(versions.MayRemoveFolder(r.tx.t, r.target), versions.MayMove(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode),
+		r.tx.mayCopy(r.source, versions.Copies(r.source, r.from, true)), r.tx.mayCopy(r.target, versions.Copies(r.target, r.to, exchange))); err != nil {
 		return err
 	}
 	if exchange {
-		if err := cmp.Or(mayMoveKeys(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
+		if err := cmp.Or(versions.MayMove(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func (o *Rmdir) apply(tx *tx) (Reply, error) {
 	case v.in.Size > 0:
 		return Reply{}, dfs.ENOTEMPTY
 	}
-	if err := versions.CheckEmpty(tx.t, v.in); err != nil {
+	if err := versions.MayRemoveFolder(tx.t, v.in); err != nil {
 		return Reply{}, err
 	}
 	return Reply{}, tx.remove(v, -1)

@@ -1,10 +1,12 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 func (o *Unlink) apply(tx *tx) (Reply, error) {
@@ -51,7 +53,7 @@ func (tx *tx) victim(parent dfs.Ino, name string) (victim, error) {
 	if v.in, err = tx.entryInode(v.b.List[v.i]); err != nil {
 		return victim{}, err
 	}
-	return v, tx.v.mayRemove(&tx.c.Cred, dir, v.in)
+	return v, cmp.Or(tx.v.mayRemove(&tx.c.Cred, dir, v.in), tx.mayCopy(v.in, versions.Copies(v.in, dir, false)))
 }
 
 // remove removes the name.

@@ -10,7 +10,7 @@ import (
 )
 
 // PutVersioning marks folders as those of a bucket with versions, and tells files their names. Without entries it sets the
-// Status, or with Locks the rest. With neither, it ends the versioning of a folder if that is empty.
+// Status, or with Locks the rest. With neither, it follows the removal of the bucket.
 type PutVersioning struct {
 	Bucket  dfs.Ino
 	Entries []Entrance // that of the bucket needs no name
@@ -22,10 +22,7 @@ func (o *PutVersioning) apply(tx *tx) (Reply, error) {
 	if err = cmp.Or(err, tx.needOwn()); err != nil {
 		return Reply{}, err
 	}
-	m, next := &top.S3.Versions, row.VersionRule{First: tx.c.Time}
-	if m.Rule != nil {
-		next = *m.Rule
-	}
+	m := &top.S3.Versions
 	switch tx.change(top); {
 	case m.Bucket != o.Bucket && (m.Bucket != 0 || len(o.Entries) == 0):
 		return Reply{}, object.Nested
@@ -33,21 +30,12 @@ func (o *PutVersioning) apply(tx *tx) (Reply, error) {
 		m.Bucket = o.Bucket
 		return Reply{}, cmp.Or(o.mark(tx), tx.listProtected(top.Ino, true))
 	case o.Versioning == object.Versioning{}:
-		if err = versions.CheckEmpty(tx.t, top); err == nil && top.Size == 0 {
-			*m = row.VersionMarks{}
-			err = tx.listProtected(top.Ino, IsProtected(top))
+		if ended, err := versions.End(tx.t, top); !ended {
+			return Reply{}, err
 		}
-		return Reply{}, err
-	case o.Status != 0 && o.Status != next.Status:
-		next.Status, next.Last = o.Status, tx.c.Time
+		return Reply{}, tx.listProtected(top.Ino, IsProtected(top))
 	}
-	if o.Locks {
-		next.Locks, next.Mode, next.Days, next.Years = true, o.Mode, o.Days, o.Years
-	}
-	if m.Rule = &next; next.Status != object.Enabled && (next.Locks || next.Status != object.Suspended) {
-		return Reply{}, object.NoLocks
-	}
-	return Reply{}, nil
+	return Reply{}, versions.Set(m, o.Versioning, tx.c.Time)
 }
 
 func (o *PutVersioning) mark(tx *tx) error {
@@ -93,8 +81,10 @@ func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key,
 	rep, victim := Reply{Copied: uint64(p.ID)}, p.In
 	if victim == nil {
 		rep.Copied, victim = uint64(p.ID|object.MarkerBit), &row.Inode{Attr: dfs.Attr{UID: p.Old.UID}}
+	} else if victim.IsFile() && !k.Owns(victim, r.Cred.UID) { // the folder that protected it may be gone
+		err = r.V.May(victim, r.Cred, MayWrite)
 	}
-	err = cmp.Or(r.V.mayRemove(r.Cred, w.Dir, victim), r.mayReplace(&occupants{object: p.In}, &o.If), k.CheckRank(&p, current != nil, o.If.Rank), victim.S3.Versions.Lock.MayRemove(o.Pick))
+	err = cmp.Or(err, r.V.mayRemove(r.Cred, w.Dir, victim), r.mayReplace(&occupants{object: p.In}, &o.If), k.CheckRank(&p, current != nil, o.If.Rank), victim.S3.Versions.Lock.MayRemove(o.Pick))
 	switch {
 	case err != nil:
 	case p.Next != nil && o.If.NoneMatch == object.Any: // a lifecycle rule must bring nothing back
@@ -121,10 +111,7 @@ func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked
 		return dfs.EACCES
 	}
 	dir, part, maker := w.Dir, w.Key, &Publish{Umask: o.Umask}
-	if root(r.Cred) {
-		p.heir = in
-	}
-	if w.Deep() {
+	if p.heir = in; w.Deep() {
 		if dir, part, err = maker.makeFolders(tx, w, &p); err != nil {
 			return err
 		}
@@ -166,7 +153,7 @@ func (o *Amend) apply(tx *tx) (Reply, error) {
 		err = tx.v.May(p.In, r.Cred, MayWrite)
 	}
 	m := &p.In.S3.Versions
-	if o.SetsRetention {
+	if err = cmp.Or(err, tx.mayCopy(p.In, !versions.IsSettled(p.In))); o.SetsRetention {
 		if err = cmp.Or(err, m.Lock.MayRetain(o.Lock, o.Pick)); m.Lock.Mode == 0 || m.Lock.Until == o.Pick.Lapsed {
 			m.LockedAt = tx.c.Time.Sec
 		}

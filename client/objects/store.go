@@ -122,7 +122,7 @@ type Object struct {
 	Xattrs []object.Xattr
 	Closed bool // its mode keeps others out, or that of a folder from the bucket down
 
-	Rights *metapb.OldRights // in a snapshot, after CopiedTo
+	Rights *metapb.OldRights // in a snapshot or of an old version, after CopiedTo
 
 	Version object.VersionID // 0: the bucket has no versions
 	Old     bool             // it is not the current one

@@ -391,6 +391,9 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 	for i := range page {
 		p := &page[i]
 		linked := r.links[p.old.Ino]
+		if err := r.spareBucket(p); err != nil {
+			return err
+		}
 		if r.spareProtected(dir, p); p.same && p.old.Ino == 0 {
 			if r.spared++; p.now.Ino != 0 {
 				r.kept++
@@ -447,6 +450,21 @@ func (r *recovery) spareProtected(dir *dfs.Attr, p *namePair) {
 	if !folders {
 		p.old, p.same = dfs.Attr{}, true
 	}
+}
+
+// spareBucket leaves out a bucket with versions that the snapshot lacks. Its folder could be emptied, but not removed.
+func (r *recovery) spareBucket(p *namePair) error {
+	if p.same || !p.now.IsDir() || p.old.IsDir() || p.now.Flags&dfs.FlagAside == 0 {
+		return nil
+	}
+	return r.k.group.Read(r.ctx, func(v meta.View) error {
+		in, err := v.InodeRow(p.now.Ino)
+		if in != nil && in.S3.Versions.Rule != nil {
+			p.old, p.same = dfs.Attr{}, true
+			r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it is a bucket with versions: move it, or remove it by S3: %w", path.Join(r.at.path, p.name), dfs.EPERM))
+		}
+		return err
+	})
 }
 
 // copy copies old inodes into a folder. It leaves further names of the same file for the next call.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
 	"dfs"
 	"dfs/internal/access"
@@ -24,6 +25,8 @@ type Object struct {
 	Version object.VersionID // with ENOENT: that of a delete marker
 	Lock    object.Lock
 	Old     bool
+
+	lostGate bool // see versions.Key.LostGate
 }
 
 // Find returns an object that the user may read, with at most so many extents.
@@ -40,7 +43,7 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 	if err := k.V.May(in, k.Cred, meta.MayRead); err != nil {
 		return o, err
 	}
-	if o.Version != 0 {
+	if o.lostGate = lostGate; o.Version != 0 {
 		o.Lock = in.S3.Versions.Lock
 	}
 	o.Closed = lostGate || !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })
@@ -68,8 +71,12 @@ func (k *Bucket) Place(key string, c *object.Condition) (dfs.Attr, error) {
 // OldRights returns the bounds for a copy of an object that Find has returned. target is the key of the copy in the bucket of
 // today; empty: it goes to another bucket.
 func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRights, err error) {
-	if k.slot == 0 {
+	if k.slot == 0 && !o.Old {
 		return r, nil
+	} else if o.lostGate {
+		return meta.OldRights{Mode: dfs.TypeFile | o.Attr.Mode&0o700, Closed: uint32(strings.Count(key, "/"))}, nil
+	} else if o.Old && key == target && k.hasRightsOf(key, o) {
+		return r, nil // as any other write, it keeps the owner
 	}
 	then, err := k.gatesTo(key)
 	var now []access.Gate
@@ -99,6 +106,14 @@ func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRigh
 		r.Mode, r.ACL = r.Mode&^0o077, nil
 	}
 	return r, err
+}
+
+// hasRightsOf reports whether the current object of a key has the same users as an old version.
+func (k *Bucket) hasRightsOf(key string, o *Object) bool {
+	current, err := k.Find(key, 0, 0)
+	now, nowErr := gate(k.V, &row.Inode{Attr: current.Attr})
+	then, thenErr := gate(k.V, &row.Inode{Attr: o.Attr})
+	return cmp.Or(err, nowErr, thenErr) == nil && now.Mode == then.Mode && now.UID == then.UID && now.GID == then.GID && bytes.Equal(now.ACL, then.ACL)
 }
 
 // gatesTo lists the permissions of a key's folders that exist, from the bucket down.

@@ -71,7 +71,7 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 			l.page.Next = current.Next
 			return l.page, nil
 		default:
-			x.Old, l.rows = x.Key == l.last, l.rows[1:]
+			x.Old, l.rows = x.Key == l.last || x.Key == l.hidden, l.rows[1:]
 		}
 		if l.page.Keys, l.last = append(l.page.Keys, *x), x.Key; x.Ino == 0 && x.Version == 0 {
 			l.jump(x.Key + "\xff")
@@ -90,6 +90,7 @@ type versionLister struct {
 	rows   []*row.OldVersion
 	ended  bool
 	last   string        // the key that was listed last
+	hidden string        // that of the last row which the user may not see
 	folder string        // of the last row
 	at     *versions.Key // in that folder
 }
@@ -147,7 +148,7 @@ func (l *versionLister) peek() (_ *Listed, err error) {
 		case l.at == nil:
 			l.jump(l.folder + "\xff")
 		case !l.at.Admits(o, l.Cred.UID) || l.ByACL && l.at.LostGate(o):
-			l.rows = l.rows[1:]
+			l.hidden, l.rows = o.Key, l.rows[1:]
 		case common != "":
 			return &Listed{Key: common}, nil
 		default:
@@ -164,6 +165,9 @@ func (l *versionLister) enter(folder string) error {
 	}
 	if l.folder, l.at = folder, nil; err == nil {
 		l.at, err = versions.At(l.V.Rows, w.Dir, w.Key)
+	}
+	if l.at != nil {
+		err = l.at.ReadNotes()
 	}
 	return meta.FailureOf(err)
 }

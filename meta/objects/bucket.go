@@ -60,6 +60,7 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 	if err != nil {
 		return err
 	}
+	var changed *metapb.Bucket // added or removed
 	err = l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
 		now := &metapb.Bucket{}
 		e, err := entryOf(v, meta.BucketTable, b.Name, now)
@@ -70,10 +71,11 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 		case e.Revision != b.Revision, e.Revision != 0 && (now.Name != b.Name || now.Made != b.Made || !inside):
 			return nil, dfs.EEXIST
 		case req.Remove:
+			changed = now
 			return revised(e, nil)
 		case e.Revision == 0:
 			now = proto.CloneOf(b)
-			if now.Folder, now.Owner.Folder = 0, 0; l.isNewest() {
+			if changed, now.Folder, now.Owner.Folder = now, 0, 0; l.isNewest() {
 				own, err := folderAt(v, string(b.Path))
 				home, homeErr := folderAt(v, string(b.Owner.Path))
 				if now.Folder, now.Owner.Folder = own, home; err != nil || homeErr != nil {
@@ -84,6 +86,9 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 		now.Settings, now.Nonce, now.Revision = b.Settings, b.Nonce, e.Revision+1
 		return revised(e, now)
 	})
+	if err == nil && changed != nil {
+		err = l.noteServed(ctx, changed, !req.Remove)
+	}
 	if rpc.Identity(ctx).Role != auth.S3 { // users of a gateway could push all other events out of the log
 		l.term.Audit(ctx, err, "bucket %s on %q: %s", b.Name, b.Path, map[bool]string{false: "set", true: "remove"}[req.Remove])
 	}

@@ -170,7 +170,12 @@ func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, list
 	}
 	quiet, err := l.flush(ctx, began, inos)
 	if err == nil && !quiet {
-		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) error { return k.Describe(page.Keys) })
+		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
+			if q.Sort = true; k.Rule() != nil { // their writes have added versions
+				page, err = lister(k, q)
+			}
+			return cmp.Or(err, k.Describe(page.Keys))
+		})
 	}
 	return page, bucket, err
 }

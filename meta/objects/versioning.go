@@ -176,3 +176,24 @@ func (l *Leader) checkInner(ctx context.Context, folder dfs.Ino) error {
 		return nil
 	}))
 }
+
+// noteServed tells a folder with versioning that its bucket was added or removed.
+func (l *Leader) noteServed(ctx context.Context, b *metapb.Bucket, served bool) error {
+	var top *row.Inode
+	err := l.group.ReadLong(ctx, func(v meta.View) error {
+		now, err := keys.PathOf(v, dfs.Ino(b.Folder), string(b.Path))
+		folder, walkErr := folderAt(v, now)
+		if err = cmp.Or(err, walkErr); err == nil && folder != 0 {
+			top, err = v.InodeRow(dfs.Ino(folder))
+		}
+		return err
+	})
+	if top == nil || top.S3.Versions.Rule == nil {
+		return meta.FailureOf(err)
+	}
+	op := &meta.PutVersioning{Bucket: top.Ino}
+	if served {
+		op.Status = top.S3.Versions.Rule.Status
+	}
+	return meta.FailureOf(l.putVersioning(ctx, op))
+}

@@ -184,7 +184,9 @@ func (c *checker) readVersions() {
 	rows, ids, files := 0, 0, 0
 	err := c.v.Rows.Scan(row.Key0(row.KindVersion), row.Key0(row.KindVersionID+1), func(k, b []byte) (bool, error) {
 		if k[0] == row.KindVersionID {
-			ids++
+			if !bytes.HasSuffix(k, make([]byte, 8)) { // else it is the note of a folder
+				ids++
+			}
 			return true, nil
 		}
 		o, err := row.DecodeOldVersion(k, b)

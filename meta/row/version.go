@@ -24,6 +24,7 @@ type VersionMarks struct {
 type VersionRule struct {
 	object.Versioning
 	First, Last dfs.Time // changes of the status
+	Served      bool     // a bucket names the folder
 }
 
 func bit(is bool) byte {
@@ -40,7 +41,7 @@ func (m *VersionMarks) encode(b []byte) []byte {
 	if r == nil {
 		return append(b, 0)
 	}
-	b = binary.AppendUvarint(binary.AppendUvarint(append(b, byte(r.Status), bit(r.Locks), byte(r.Mode)), uint64(r.Days)), uint64(r.Years))
+	b = binary.AppendUvarint(binary.AppendUvarint(append(b, byte(r.Status), bit(r.Locks)|bit(r.Served)<<1, byte(r.Mode)), uint64(r.Days)), uint64(r.Years))
 	return AppendTime(AppendTime(b, r.First), r.Last)
 }
 
@@ -49,8 +50,9 @@ func (m *VersionMarks) read(d *decoder) {
 	mode, hold := d.Byte(), d.Byte()
 	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(mode), Hold: hold&1 != 0, HoldOff: hold&2 != 0, Until: d.Varint()}, d.Varint()
 	if status := object.Status(d.Byte()); status != 0 {
-		v := object.Versioning{Status: status, Locks: d.Byte() != 0, Mode: object.Mode(d.Byte()), Days: uint16(d.Uvarint()), Years: uint16(d.Uvarint())}
-		m.Rule = &VersionRule{v, d.Time(), d.Time()}
+		bits := d.Byte()
+		v := object.Versioning{Status: status, Locks: bits&1 != 0, Mode: object.Mode(d.Byte()), Days: uint16(d.Uvarint()), Years: uint16(d.Uvarint())}
+		m.Rule = &VersionRule{v, d.Time(), d.Time(), bits&2 != 0}
 	}
 }
 
@@ -65,7 +67,7 @@ type OldVersion struct {
 	ID   object.VersionID
 	Ino  dfs.Ino // 0: a delete marker
 	Time int64   // the second in which it got this row
-	UID  uint32  // of the file, or of the marker's maker
+	UID  uint32  // of the file, or of the version below a marker, or of its maker
 	Gate dfs.Ino // the deepest folder of the key that kept some users out; 0: none
 }
 

@@ -33,6 +33,8 @@ type Key struct {
 	Gate   dfs.Ino // see row.OldVersion
 
 	folders []dfs.Ino // of the key, as far as they exist
+	owner   uint32    // of the bucket
+	closed  int64     // see ReadNotes
 }
 
 func inode(r Reader, ino dfs.Ino) (*row.Inode, error) {
@@ -79,16 +81,10 @@ func At(r Reader, dir *row.Inode, rest string) (*Key, error) {
 		}
 		k.Text, k.folders, dir = part+k.Text, append(k.folders, dir.Ino), parent
 	}
-	if k.VersionRule = dir.S3.Versions.Rule; k.VersionRule == nil || len(k.Text) > object.KeyMax {
+	if k.VersionRule, k.owner = dir.S3.Versions.Rule, dir.UID; k.VersionRule == nil || len(k.Text) > object.KeyMax {
 		return nil, nil
 	}
 	return k, nil
-}
-
-// isGate reports whether a folder may keep out a user whom its parent lets in.
-func isGate(dir, parent *row.Inode) bool {
-	inherited := dir.S3.Implied && !dir.S3.Kept && dir.Mode == parent.Mode && dir.GID == parent.GID && dir.Flags&dfs.FlagAccessACL == parent.Flags&dfs.FlagAccessACL
-	return !inherited && (dir.Mode&0o055 != 0o055 || dir.Flags&dfs.FlagAccessACL != 0)
 }
 
 // Of returns the keys with versions that a file has.
@@ -125,16 +121,6 @@ func IDOf(rule *row.VersionRule, in *row.Inode) object.VersionID {
 // Keeps reports whether a file stays as an old version. While versioning is suspended, only those from before do.
 func (k *Key) Keeps(in *row.Inode) bool {
 	return k.Text != "" && (k.Status == object.Enabled || IDOf(k.VersionRule, in) != object.NullVersion && (in.S3.Versions.ID != 0 || in.Ctime.Compare(k.Last) < 0))
-}
-
-// LostGate reports whether the folder is gone that kept some users from a version.
-func (k *Key) LostGate(o *row.OldVersion) bool {
-	return o.Gate != 0 && !slices.Contains(k.folders, o.Gate)
-}
-
-// Admits reports whether a user who can reach the key may know of a version.
-func (k *Key) Admits(o *row.OldVersion, uid uint32) bool {
-	return uid == 0 || uid == o.UID || !k.LostGate(o)
 }
 
 // Position returns where the versions of a key begin whose numbers are below n.
@@ -184,7 +170,7 @@ func (k *Key) idKey(id object.VersionID) []byte {
 // Find returns the row with an id, or nil.
 func (k *Key) Find(id object.VersionID) (*row.OldVersion, error) {
 	b, err := k.Rows.Get(k.idKey(id))
-	if b == nil {
+	if b == nil || id == 0 {
 		return nil, err
 	}
 	number, err := row.DecodeNumber("id of a version", b)
@@ -201,7 +187,9 @@ func (k *Key) Find(id object.VersionID) (*row.OldVersion, error) {
 func (k *Key) Push(w Writer, o *row.OldVersion, now dfs.Time) error {
 	newest, err := k.Newest(1)
 	if o.Number, o.Time, o.Gate = 1, now.Sec, k.Gate; len(newest) > 0 {
-		o.Number += newest[0].Number
+		if o.Number += newest[0].Number; o.Ino == 0 { // whoever sees a version must see the marker that hides it
+			o.UID = newest[0].UID
+		}
 	}
 	taken, findErr := k.Find(o.ID)
 	if o.ID == 0 || taken != nil {
@@ -217,7 +205,7 @@ func (k *Key) Put(w Writer, o *row.OldVersion) error {
 
 // Drop removes a row.
 func (k *Key) Drop(w Writer, o *row.OldVersion) error {
-	return cmp.Or(w.Delete(k.rowKey(o.Number)), w.Delete(k.idKey(o.ID)))
+	return cmp.Or(w.Delete(k.rowKey(o.Number)), w.Delete(k.idKey(o.ID)), k.dropNotes(w))
 }
 
 // Picked is one version of a key.
@@ -231,7 +219,7 @@ type Picked struct {
 // Pick finds a version for a user, or with 0 the newest. current is the key's object, or nil. It fails with ENOENT.
 func (k *Key) Pick(id object.VersionID, current *row.Inode, uid uint32, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
 	newest, err := k.Newest(2)
-	if current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
+	if err = cmp.Or(err, k.ReadNotes()); current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
 		p.ID, p.In = IDOf(k.VersionRule, current), current
 	} else if err == nil {
 		if id == 0 && len(newest) > 0 {
@@ -265,4 +253,65 @@ func (k *Key) CheckRank(p *Picked, hasFile bool, rank uint32) error {
 		return cmp.Or(err, error(object.Unmet))
 	}
 	return err
+}
+
+// IsSettled reports whether S3 has written a file or fixed its id. Other files keep no version at each write or rename: a
+// database would make millions.
+func IsSettled(in *row.Inode) bool {
+	return in.IsFile() && (in.S3.Digest.ETag != "" || in.S3.Versions.ID != 0)
+}
+
+// MayMove refuses the rename of a folder that would change keys with versions, so that mv(1) copies its files.
+func MayMove(in, from, to *row.Inode) error {
+	if in.IsDir() && (in.Size > 0 || in.S3.Versions.Bucket == in.Ino) && from.S3.Versions.Bucket|to.S3.Versions.Bucket != 0 {
+		return dfs.EXDEV
+	}
+	return nil
+}
+
+// MayRemoveFolder is CheckEmpty, and fails with EBUSY while a bucket names the folder. A new one in its place would have no versioning and no locks.
+func MayRemoveFolder(r Reader, dir *row.Inode) error {
+	err := CheckEmpty(r, dir)
+	if err == nil && dir != nil && dir.S3.Versions.Rule != nil && dir.S3.Versions.Rule.Served {
+		return dfs.EBUSY
+	}
+	return err
+}
+
+// Copies reports whether a file leaves a copy behind when it loses a name in a folder, or with moves when it gets another one. It may be nil.
+func Copies(in, dir *row.Inode, moves bool) bool {
+	return in != nil && in.IsFile() && dir.S3.Versions.Bucket != 0 && (moves && IsSettled(in) || !moves && in.Nlink > 1)
+}
+
+// Owns reports whether a user owns a version or its bucket, or is root.
+func (k *Key) Owns(in *row.Inode, uid uint32) bool {
+	return uid == 0 || uid == in.UID || uid == k.owner
+}
+
+// Set changes the status of a bucket, or with Locks the rest.
+func Set(m *row.VersionMarks, v object.Versioning, now dfs.Time) error {
+	next := *cmp.Or(m.Rule, &row.VersionRule{First: now})
+	if next.Served = true; v.Status != 0 && v.Status != next.Status {
+		next.Status, next.Last = v.Status, now
+	}
+	if v.Locks {
+		next.Locks, next.Mode, next.Days, next.Years = true, v.Mode, v.Days, v.Years
+	}
+	if m.Rule = &next; next.Status != object.Enabled && (next.Locks || next.Status != object.Suspended) {
+		return object.NoLocks
+	}
+	return nil
+}
+
+// End notes that no bucket names a folder. It ends the versioning only if that is empty.
+func End(r Reader, top *row.Inode) (ended bool, _ error) {
+	m := &top.S3.Versions
+	left, err := Scan(r, top.Ino, "", "", 1)
+	if ended = err == nil && len(left) == 0 && top.Size == 0; ended {
+		*m = row.VersionMarks{}
+	} else if m.Rule != nil {
+		m.Rule = new(*m.Rule)
+		m.Rule.Served = false
+	}
+	return ended, err
 }

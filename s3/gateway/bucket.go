@@ -292,13 +292,14 @@ func (*calls) DeleteBucket(ctx context.Context, name string) error {
 	r := requestOf(ctx)
 	b := r.bucket
 	err := r.removeFolder(b)
+	versioned := errors.Is(err, dfs.EBUSY) // such a folder can go only after its bucket
 	if errors.Is(err, dfs.ENOTEMPTY) {
 		return s3err.GetBucketErr(s3err.ErrBucketNotEmpty, name)
-	} else if err == nil || errors.Is(err, dfs.ENXIO) || isAbsent(err) {
+	} else if err == nil || versioned || errors.Is(err, dfs.ENXIO) || isAbsent(err) {
 		err = r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(b.entry), Remove: true})
 	}
-	if err == nil && b.about.GetVersioning() != nil { // only now, or a bucket that stays would lose its locks
-		_ = b.SetVersioning(r.ctx, nil) // mostly the folder is gone
+	if err == nil && versioned {
+		_ = r.removeFolder(b) // else it stays for mounts
 	}
 	return r.bucketFailure(err)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"dfs/client/objects"
@@ -69,7 +70,7 @@ func (r *request) putLifecycle() error {
 	}
 	c.Set = time.Now().Unix()
 	text, err := xml.Marshal(c)
-	if err = cmp.Or(err, r.needLevel(b, "lifecycle rules")); err != nil {
+	if err = cmp.Or(err, r.mayExpire(c), r.needLevel(b, "lifecycle rules")); err != nil {
 		return err
 	}
 	r.tellTransitionSize()
@@ -94,4 +95,18 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 			r.setHeader("X-Amz-Expiration", fmt.Sprintf("expiry-date=%q, rule-id=%q", due.UTC().Format(http.TimeFormat), url.PathEscape(rule.ID)))
 		}
 	}
+}
+
+// mayExpire refuses rules that would delete more than the caller's policies allow it to.
+func (r *request) mayExpire(c *lifecycle.Config) error {
+	for _, rule := range c.Rules {
+		may := func(version object.VersionID) bool {
+			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String()} // only a star matches this key
+			return r.keyAllows(r.bucket, &w) && (r.bucket.member || r.may(r.bucket, w) == nil)
+		}
+		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) {
+			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that does.", rule.KeyPrefix()))
+		}
+	}
+	return nil
 }

@@ -1,0 +1,79 @@
+package gateway
+
+import (
+	"cmp"
+	"net/http"
+	"os"
+	"testing"
+
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+)
+
+func TestVersionsOutliveTheirFoldersWithTheSameUsers(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	ann, eve := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "."), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".")
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.Chmod("box", 0o777))
+	put := func(name string) string {
+		return name + "?versionId=" + versionFrom(t, ann, http.MethodPut, name, "secret")
+	}
+
+	removed, moved := put("box/p/s/k"), put("box/q/k") // their folders are closed only afterwards
+	must(t, s.tree.Remove("box/p/s/k"), s.tree.Remove("box/p/s"), s.tree.Chmod("box/p", 0o700), s.tree.Remove("box/p"))
+	must(t, s.tree.Remove("box/q/k"), s.tree.Chmod("box/q", 0o700), s.tree.Rename("box/q", "q"))
+	refused(t, errOf(eve.Get(removed)), "NoSuchVersion")
+	refused(t, errOf(eve.Get(moved)), "NoSuchVersion")
+	shows(t, eve, "box?versions", "Key", "")
+	shows(t, ann, "box?versions&prefix=p", "IsLatest", "true false") // root has made the marker
+
+	private := put("box/k")
+	must(t, s.tree.Chmod("box/k", 0o600), remove(ann, "box/k"))
+	for name, from := range map[string]string{"box/k": private, "box/p/s/k": removed} {
+		must(t, ann.Put(name, nil, "X-Amz-Copy-Source", from))
+		refused(t, errOf(eve.Get(name)), "AccessDenied")
+	}
+	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", private))
+	has(t, ann, "box/k", []byte("secret"))
+
+	only := put("box/ann/k")
+	must(t, remove(ann, "box/ann/k"))
+	refused(t, remove(eve, only), "AccessDenied")
+	s.check()
+	for _, v := range versionsIn(t, ann, "") {
+		must(t, remove(ann, "box/"+v.Key+"?versionId="+v.VersionId))
+	}
+	must(t, remove(s.root, "box"))
+}
+
+func TestMountsGetAroundNoRuleOfVersions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("empty", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"))
+	if refused(t, s.tree.Remove("empty"), "busy"); remove(s.root, "empty") != nil || errOf(s.tree.Stat("empty")) == nil {
+		t.Error("the folder has not gone with its bucket")
+	}
+
+	must(t, s.root.Put("box/k", []byte("old")))
+	f, err := s.tree.OpenFile("box/k", os.O_WRONLY, 0)
+	must(t, err, errOf(f.Write([]byte("unsent"))))
+	shows(t, s.root, "box?versions", "Size", "6 3")
+
+	must(t, f.Close(), s.tree.Mkdir("top", 0o755), s.tree.WriteFile("top/f", nil, 0o644))
+	snapshot := s.takeSnapshot("s")
+	must(t, s.tree.Remove("top/f"), s.tree.Rename("box", "top/box"))
+	refused(t, s.restore("top", snapshot), "bucket with versions")
+	must(t, errOf(s.tree.Stat("top/f")), errOf(s.tree.Stat("top/box/k")), s.tree.Rename("top/box", "box"))
+
+	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box").Ino), 10_000)
+	must(t, s.root.Put("box/a", make([]byte, 6000)))
+	refused(t, cmp.Or(s.tree.Rename("box/a", "box/b"), s.tree.Rename("box/b", "box/a")), "quota")
+}
+
+func TestRulesDeleteNoMoreThanTheirKey(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	c := s.key(&metapb.AccessKey{Id: "some", Policy: []byte(`{"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": ["arn:aws:s3:::box", "arn:aws:s3:::box/own/*"]}]}`)}, 0, ".")
+	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
+	must(t, c.Put("box?lifecycle", rulesOf("<Prefix>own/</Prefix>"+afterOneDay)))
+}
