@@ -50,6 +50,7 @@ type Server struct {
 	Leaving  bool  // it is being drained, also after it was down
 	Weighted bool  // Weight stays
 	Until    int64 // Unix seconds up to which it may be down without being replaced; 0: no such time
+	Class    Class
 }
 
 // ClusterMap is the servers and all acting sets, under one epoch number.

@@ -43,7 +43,7 @@ const RestoreJump = 1 << 32
 
 // Layout says how a chunk is cut in fragments: k data and m parity fragments.
 // copies=3 is k=1, m=2. It is kept in the chunk id, so that a chunk describes
-// itself. Bits: 15..8 class (0 today), 7..3 k (1..31), 2..0 m (0..7).
+// itself. Bits: 15..12 zero, 11..8 Class, 7..3 k (1..31), 2..0 m (0..7).
 type Layout uint16
 
 // DefaultLayout is the layout of the root folder of a new cluster: copies=3.
@@ -72,8 +72,10 @@ func EC(k, m int) (Layout, error) {
 	return Layout(k<<3 | m), nil
 }
 
-// ParseLayout reads "copies=3" or "ec=4+2", in any case and with any spaces.
-func ParseLayout(s string) (Layout, error) {
+// ParseLayout reads "copies=3" or "ec=4+2", in any case and with any spaces. For the name of a class, see Classes.ParsePolicy.
+func ParseLayout(s string) (Layout, error) { return Classes(nil).ParsePolicy(s) }
+
+func parseCode(s string) (Layout, error) {
 	kind, value, ok := strings.Cut(strings.ToLower(s), "=")
 	if !ok {
 		kind, value, _ = strings.Cut(strings.TrimSpace(kind), " ") // copies 3
@@ -117,7 +119,7 @@ func (l Layout) FragmentLen(recordLen int) int {
 
 // Valid reports whether l is a layout that this version can store.
 func (l Layout) Valid() bool {
-	if l>>8 != 0 {
+	if l>>8 >= ClassesMax {
 		return false
 	}
 	if l.Data() == 1 {
@@ -127,12 +129,7 @@ func (l Layout) Valid() bool {
 	return err == nil
 }
 
-func (l Layout) String() string {
-	if l.Data() == 1 {
-		return fmt.Sprintf("copies=%d", l.Width())
-	}
-	return fmt.Sprintf("ec=%d+%d", l.Data(), l.Parity())
-}
+func (l Layout) String() string { return Classes(nil).Policy(l) }
 
 // ChunkID names a chunk. The top 16 bits are its Layout, the rest a sequence
 // number that is never reused. Example: 0x000a_0000_0000_002a, chunk 42 in

@@ -67,6 +67,7 @@ const keepMax = int64(20 * 365 * 24 * time.Hour)
 
 // Settings lists what can be set, in order of name.
 var Settings = []Setting{
+	{"aging-rate", SettingBytes, "64MiB", 0, 1 << 40, "bytes a second that aging rules and S3 transitions move at most; 0: they pause"},
 	{"any-storage-class", SettingSwitch, "on", 0, 0, "whether S3 stores an object of any storage class as STANDARD; off: it refuses other classes"},
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
 	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},

@@ -32,13 +32,13 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		}
 	}
 	if mode&(dfs.FallocPunchHole|dfs.FallocZeroRange) == 0 && n >= roomAsked {
-		st, err := in.fs.StatFS(ctx)
+		in.mu.Lock()
+		has, layout := in.attr.Alloc, in.attr.Layout
+		in.mu.Unlock()
+		st, err := in.fs.link.StatFS(ctx, in.fs.Root(), layout)
 		if err != nil {
 			return err
 		}
-		in.mu.Lock()
-		has := in.attr.Alloc
-		in.mu.Unlock()
 		if uint64(n) > st.FreeBytes+has {
 			return dfs.ENOSPC
 		}

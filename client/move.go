@@ -47,5 +47,10 @@ func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
 // Rewrite is Gather for runs of extents, each of which becomes one extent. The extents of a run follow each other in one
 // file, and have one layout and at most dfs.RecordBytes. Rewrite may leave out a run in which a program writes.
 func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
-	return fs.mover().RewriteRuns(ctx, runs)
+	return fs.mover().RewriteRuns(ctx, runs, 0)
+}
+
+// RewriteAs is Rewrite into another layout. The policies of the files stay.
+func (p Packer) RewriteAs(ctx context.Context, runs [][]dfs.FileExtent, layout dfs.Layout) error {
+	return p.mover().RewriteRuns(ctx, runs, layout)
 }

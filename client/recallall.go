@@ -10,7 +10,7 @@ import (
 // This file answers the recalls that name no inode.
 
 // features is what this client understands.
-const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN | metapb.Feature_FEATURE_PROTECTIONS)
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN | metapb.Feature_FEATURE_PROTECTIONS | metapb.Feature_FEATURE_CLASSES)
 
 // holdMax ends a hold whose RESUME was lost. The leader waits a minute for mounts.
 const holdMax = 70 * time.Second

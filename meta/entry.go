@@ -32,7 +32,8 @@ const (
 	ProtectedTable   = 25 // by inode: a marker, while IsProtected. The state writes it itself
 	SpanTable        = 26 // by folder, wrapped: removals that restores from the trash have begun to undo
 
-	CutTable = 30 // by file: the truncation or hole that is between its steps
+	CutTable   = 30 // by file: the truncation or hole that is between its steps
+	AgingTable = 31 // by folder: see package aging
 
 	NewNamesTable     = 40 // by row.SpanMark: its revision is a snapshot. The state writes it itself
 	CopyTable         = 41 // by id: backups and mirrors

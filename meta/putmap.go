@@ -76,7 +76,7 @@ func (o *PutMap) valid(m *dfs.ClusterMap) bool {
 	names := make(map[string]bool, len(servers))
 	for i := range servers {
 		s := &servers[i]
-		if s.ID == 0 || s.Name == "" || s.State < dfs.ServerUp || s.State > dfs.ServerGone || ids[s.ID] || names[s.Name] ||
+		if s.ID == 0 || s.Name == "" || s.State < dfs.ServerUp || s.State > dfs.ServerGone || s.Class >= dfs.ClassesMax || ids[s.ID] || names[s.Name] ||
 			max(len(s.Name), len(s.Addr), len(s.Host), len(s.Zone)) > row.HostMax {
 			return false
 		}

@@ -11,7 +11,7 @@ import (
 // Assign returns where all groups of a layout should live. Row b has the servers of bucket b by position,
 // and zeros if there are not enough servers.
 func Assign(servers []dfs.Server, l dfs.Layout, buckets uint32) [][]dfs.NodeID {
-	return NewRing(servers).Assign(l, buckets)
+	return NewRing(OfClass(servers, l.Class())).Assign(l, buckets)
 }
 
 // Assign returns where all groups of a layout should live.

@@ -19,12 +19,13 @@ const (
 
 // TooFewGroups reports whether the groups of each layout should be doubled for these servers.
 func TooFewGroups(servers []dfs.Server, buckets uint32) bool {
-	n := uint32(0)
+	var counts [dfs.ClassesMax]uint32
 	for i := range servers {
 		if upOrDown(servers[i].State) {
-			n++
+			counts[servers[i].Class]++
 		}
 	}
+	n := slices.Max(counts[:])
 	return n > fewServers && buckets < n*groupsEach && 2*buckets <= groupsMax
 }
 

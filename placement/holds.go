@@ -40,7 +40,7 @@ func (t Tolerance) String() string {
 
 // Survives returns what a layout tolerates on these servers. It ignores servers that drain or are gone.
 func Survives(servers []dfs.Server, l dfs.Layout) Tolerance {
-	r := NewRing(servers)
+	r := NewRing(OfClass(servers, l.Class()))
 	if r.takers < l.Width() {
 		return Tolerance{}
 	}
@@ -100,29 +100,37 @@ func losable(counts []int, parity int) int {
 
 // Holds returns why these servers cannot hold the layout, and what would help, or nil if they can. It
 // ignores servers that drain or are gone.
-func Holds(servers []dfs.Server, l dfs.Layout) error {
+func Holds(servers []dfs.Server, l dfs.Layout) error { return HoldsIn(nil, servers, l) }
+
+// HoldsIn is Holds with the names of the classes.
+func HoldsIn(names dfs.Classes, servers []dfs.Server, l dfs.Layout) error {
 	if !l.Valid() {
 		return fmt.Errorf("layout %#04x is unknown to this version", uint16(l))
 	}
 	n := 0
 	for _, s := range servers {
-		if upOrDown(s.State) {
+		if upOrDown(s.State) && s.Class == l.Class() {
 			n++
 		}
 	}
 	if n >= l.Width() {
 		return nil
 	}
-	have := fmt.Sprintf("the cluster has %d", n)
+	owner := "the cluster"
+	if len(names) > 1 || l.Class() != 0 {
+		owner = "class " + names.Name(l.Class())
+	}
+	have := fmt.Sprintf("%s has %d", owner, n)
 	if n == 0 {
-		have = "the cluster has none"
+		have = owner + " has none"
 	}
 	help := fmt.Sprintf("add %d more", l.Width()-n)
 	if n > 0 {
 		best, _ := dfs.Copies(min(n, dfs.CopiesMax))
-		help += fmt.Sprintf(", or take %s, which %s", best, Survives(servers, best))
+		best = best.On(l.Class())
+		help += fmt.Sprintf(", or take %s, which %s", names.Policy(best), Survives(servers, best))
 	}
-	return fmt.Errorf("%s needs %d chunk servers, %s: %s", l, l.Width(), have, help)
+	return fmt.Errorf("%s needs %d chunk servers, %s: %s", names.Policy(l), l.Width(), have, help)
 }
 
 // Misplaced counts the groups of a layout that do not live on the servers that the ring wants. It ignores

@@ -7,7 +7,7 @@ import (
 	"dfs"
 )
 
-// memoRings is how many rings a Memo keeps. A leader asks for three: of the servers that are up, of those that are up
+// memoRings is how many rings a Memo keeps of each class. A leader asks for three: of the servers that are up, of those that are up
 // or down, and without those that are down for too long.
 const memoRings = 3
 
@@ -15,7 +15,7 @@ const memoRings = 3
 // take data, their weights or their domains have changed. The zero value is ready, and safe for concurrent use.
 type Memo struct {
 	mu    sync.Mutex
-	known []*placed // the one that was used last comes first
+	known [dfs.ClassesMax][]*placed // the one that was used last comes first
 }
 
 // placed is a ring, and the rows that were computed from it.
@@ -48,7 +48,7 @@ func (m *Memo) Assign(servers []dfs.Server, l dfs.Layout, buckets uint32) [][]df
 func (m *Memo) place(servers []dfs.Server, takes func(dfs.ServerState) bool, l dfs.Layout, buckets uint32) (*Ring, [][]dfs.NodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p, key := m.findLocked(servers, takes), rowsKey{l, buckets}
+	p, key := m.findLocked(servers, l.Class(), takes), rowsKey{l, buckets}
 	if p.rows[key] == nil {
 		p.rows[key] = p.ring.Assign(l, buckets)
 	}
@@ -56,25 +56,26 @@ func (m *Memo) place(servers []dfs.Server, takes func(dfs.ServerState) bool, l d
 }
 
 // ring returns the ring of the servers whose state takes data.
-func (m *Memo) ring(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
+func (m *Memo) ring(servers []dfs.Server, c dfs.Class, takes func(dfs.ServerState) bool) *Ring {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.findLocked(servers, takes).ring
+	return m.findLocked(servers, c, takes).ring
 }
 
 // +checklocks:m.mu
-func (m *Memo) findLocked(servers []dfs.Server, takes func(dfs.ServerState) bool) *placed {
+func (m *Memo) findLocked(servers []dfs.Server, c dfs.Class, takes func(dfs.ServerState) bool) *placed {
+	servers = OfClass(servers, c)
 	facts := make([]fact, len(servers))
 	for i, s := range servers {
 		facts[i] = fact{s.ID, s.Weight, s.Zone, s.Host, takes(ringState(s)), s.State == dfs.ServerGone}
 	}
 	var p *placed
-	if i := slices.IndexFunc(m.known, func(p *placed) bool { return slices.Equal(p.facts, facts) }); i >= 0 {
-		p = m.known[i]
-		m.known = slices.Delete(m.known, i, i+1)
+	if i := slices.IndexFunc(m.known[c], func(p *placed) bool { return slices.Equal(p.facts, facts) }); i >= 0 {
+		p = m.known[c][i]
+		m.known[c] = slices.Delete(m.known[c], i, i+1)
 	} else {
 		p = &placed{facts: facts, ring: newRing(servers, takes), rows: map[rowsKey][][]dfs.NodeID{}}
 	}
-	m.known = append([]*placed{p}, m.known[:min(len(m.known), memoRings-1)]...)
+	m.known[c] = append([]*placed{p}, m.known[c][:min(len(m.known[c]), memoRings-1)]...)
 	return p
 }

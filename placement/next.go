@@ -67,7 +67,7 @@ func (memo *Memo) nextOf(m *dfs.ClusterMap, l dfs.Layout, empty func(dfs.PG) boo
 		}
 	}
 	if len(holes) > 0 {
-		fill := newAssignment(memo.ring(m.Servers, isUp), l, m.Buckets)
+		fill := newAssignment(memo.ring(m.Servers, l.Class(), isUp), l, m.Buckets)
 		for _, id := range slices.Concat(rows...) {
 			if s := fill.ring.index(id); s >= 0 {
 				fill.load[s]++

@@ -48,6 +48,15 @@ func NewRing(servers []dfs.Server) *Ring {
 	return newRing(servers, upOrDown)
 }
 
+// OfClass returns the servers of one class. Each class has a ring of its own, so servers of others move nothing in it.
+func OfClass(servers []dfs.Server, c dfs.Class) []dfs.Server {
+	other := func(s dfs.Server) bool { return s.Class != c }
+	if !slices.ContainsFunc(servers, other) {
+		return servers
+	}
+	return slices.DeleteFunc(slices.Clone(servers), other)
+}
+
 func upOrDown(s dfs.ServerState) bool { return s == dfs.ServerUp || s == dfs.ServerDown }
 
 // ringState returns the state by which a server gets data. One that goes down during or after its drain gets none.

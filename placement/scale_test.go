@@ -102,8 +102,8 @@ func TestMemoPlacesAgainOnlyWhenTheRingChanges(t *testing.T) {
 		last = ring
 		clear(rows[0]) // the caller owns them
 	}
-	if len(memo.known) > memoRings {
-		t.Errorf("it keeps %d rings", len(memo.known))
+	if len(memo.known[0]) > memoRings {
+		t.Errorf("it keeps %d rings", len(memo.known[0]))
 	}
 }
 

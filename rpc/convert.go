@@ -115,7 +115,7 @@ func ExtentsFromProto(es []*metapb.Extent) []dfs.Extent {
 // The admin's decisions about the server stay with the masters, because only they use them.
 func ServerToProto(s dfs.Server) *metapb.Server {
 	return &metapb.Server{
-		Id: uint64(s.ID), Name: s.Name, Addr: s.Addr, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: uint32(s.State),
+		Id: uint64(s.ID), Name: s.Name, Addr: s.Addr, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: uint32(s.State), Class: uint32(s.Class),
 	}
 }
 
@@ -123,7 +123,7 @@ func ServerToProto(s dfs.Server) *metapb.Server {
 func ServerFromProto(s *metapb.Server) dfs.Server {
 	return dfs.Server{
 		ID: dfs.NodeID(s.GetId()), Name: s.GetName(), Addr: s.GetAddr(), Host: s.GetHost(), Zone: s.GetZone(),
-		Weight: s.GetWeight(), State: dfs.ServerState(s.GetState()),
+		Weight: s.GetWeight(), State: dfs.ServerState(s.GetState()), Class: dfs.Class(s.GetClass() % dfs.ClassesMax),
 	}
 }
 

@@ -211,6 +211,22 @@ groups:
           description: A chunk server has no free space above its reserve. It takes no new data; reads and deletes work.
           next: delete files, or add servers or disks
           summary: A chunk server has no free space above its reserve
+      - alert: DfsClassNearlyFull
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="CLASS_NEARLY_FULL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="CLASS_NEARLY_FULL"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: The chunk servers of one class have less than a tenth of their space free. When they are full, writes to that class fail, even if other classes have room.
+          next: delete files, add servers or disks to the class, or move files to another one with 'dfs policy age'
+          summary: The chunk servers of one class have less than a tenth of their space free
+      - alert: DfsAgingStuck
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="AGING_STUCK"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="AGING_STUCK"}[1m]))) > 0
+        for: 3600s
+        labels: {}
+        annotations:
+          description: Files that are due by an aging rule or an S3 transition could not be moved. They stay where they are, and the leader tries again.
+          next: mend the cause that the message names
+          summary: Files that are due by an aging rule or an S3 transition could not be moved
       - alert: DfsSpaceKept
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SPACE_KEPT"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SPACE_KEPT"}[1m]))) > 0
         for: 180s

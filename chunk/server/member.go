@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
@@ -100,9 +101,12 @@ func (s *Server) joinOnce(ctx context.Context) error {
 	defer cancel()
 	var reply *metapb.JoinReply
 	err := s.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		var err error
+		err := s.checkLeader(ctx, conn)
+		if err != nil {
+			return err
+		}
 		reply, err = metapb.NewClusterClient(conn).Join(ctx, &metapb.JoinRequest{
-			Server: rpc.ServerToProto(s.self()), Cluster: uint64(s.store.Cluster()), Version: s.cfg.Version, Weighted: s.cfg.Weight != 0,
+			Server: rpc.ServerToProto(s.self()), Cluster: uint64(s.store.Cluster()), Version: s.cfg.Version, Weighted: s.cfg.Weight != 0, Class: &s.cfg.Class,
 		})
 		return err
 	})
@@ -142,6 +146,21 @@ func (s *Server) joinOnce(ctx context.Context) error {
 		s.logger.Info("cluster joined", "cluster", cluster, "server", s.store.Node(), "epoch", reply.Epoch)
 	}
 	return nil
+}
+
+// classLevel is the format level of masters that know classes.
+const classLevel = 13
+
+// checkLeader refuses an older leader, which would overlook the class and move everybody's data here.
+func (s *Server) checkLeader(ctx context.Context, conn *grpc.ClientConn) error {
+	if s.cfg.Class == "" || s.store.Cluster() != 0 {
+		return nil
+	}
+	hello, err := metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{})
+	if err == nil && hello.Level < classLevel {
+		return status.Errorf(codes.FailedPrecondition, "master %s knows no classes: upgrade the masters first", hello.Name)
+	}
+	return err
 }
 
 // self returns the facts about this server that the masters keep.

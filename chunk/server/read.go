@@ -178,7 +178,7 @@ func (s *Server) Ping(ctx context.Context, req *chunkpb.PingRequest) (*chunkpb.P
 	}
 	f := s.figures()
 	trouble := uint32(f.Trouble)
-	out := &chunkpb.PingReply{Server: uint64(s.store.Node()), TotalBytes: f.Total, FreeBytes: f.Free, Version: s.cfg.Version, Files: s.secretFor(ctx), Trouble: &trouble}
+	out := &chunkpb.PingReply{Server: uint64(s.store.Node()), TotalBytes: f.Total, FreeBytes: f.Free, Version: s.cfg.Version, Files: s.secretFor(ctx), Trouble: &trouble, KnowsClasses: true}
 	return s.testify(ctx, req, out), nil
 }
 

@@ -50,6 +50,7 @@ type Config struct {
 	ReadFile func(name string) ([]byte, error)
 	Dirs     []string // data folders
 	KeyDir   string   // has the private key; empty: each data folder does
+	Class    string   // of its disks; it counts when the server joins for the first time
 	Zone     string   // failure domains
 	Host     string
 	Weight   uint32 // share of the data; 0: the capacity in GiB

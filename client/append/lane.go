@@ -119,16 +119,16 @@ func (a *Appender) spreadLocked(layout dfs.Layout) int {
 	if len(a.disks) == 0 {
 		return 1
 	}
-	up, disks := 0, 0
+	up, disks, known := 0, 0, 0
 	for i := range a.cluster.Servers {
-		if a.cluster.Servers[i].State == dfs.ServerUp {
+		if s := &a.cluster.Servers[i]; s.State == dfs.ServerUp && s.Class == layout.Class() {
+			if n, has := a.disks[s.ID]; has {
+				disks, known = disks+n, known+1
+			}
 			up++
 		}
 	}
-	for _, n := range a.disks {
-		disks += n
-	}
-	n := up * disks / len(a.disks) / layout.Width()
+	n := up * disks / max(known, 1) / layout.Width()
 	return max(n-n/10, 1) // groups are random, so the last chunks would find no idle disks
 }
 

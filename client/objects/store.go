@@ -120,7 +120,8 @@ type Object struct {
 	Attr   dfs.Attr
 	Digest object.Digest
 	Xattrs []object.Xattr
-	Closed bool // its mode keeps others out, or that of a folder from the bucket down
+	Closed bool       // its mode keeps others out, or that of a folder from the bucket down
+	Stored dfs.Layout // of its first bytes, if the cluster has storage classes
 
 	Rights *metapb.OldRights // in a snapshot or of an old version, after CopiedTo
 
@@ -184,7 +185,7 @@ func (b Bucket) FindVersion(ctx context.Context, key string, id object.VersionID
 	case id > object.NullVersion && reply.Version == 0: // an older leader has overlooked it
 		return nil, dfs.ENOENT
 	}
-	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, Rights: reply.Rights}
+	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, Rights: reply.Rights, Stored: dfs.Layout(reply.Stored)}
 	if o.Version, o.Old, o.Lock = object.VersionID(reply.Version), reply.Old, reply.Lock; bytes {
 		o.setExtents(reply.Extents, reply.More)
 	}
@@ -213,6 +214,7 @@ type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
 	Ages                     bool // with what lifecycle rules need
+	Stored                   bool // with the layouts of the bytes
 	Versions                 bool
 	AfterVersion             object.VersionID
 }
@@ -222,7 +224,7 @@ func (b Bucket) List(ctx context.Context, q Query) (reply *metapb.ListKeysReply,
 	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
 		reply, err = c.ListKeys(ctx, &metapb.ListKeysRequest{
 			Session: session, Scope: b.scope, Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), After: []byte(q.After), Limit: uint32(q.Limit),
-			Ages: q.Ages, Versions: q.Versions, AfterVersion: uint64(q.AfterVersion),
+			Ages: q.Ages, Stored: q.Stored, Versions: q.Versions, AfterVersion: uint64(q.AfterVersion),
 		})
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/chunk/server"
 	"dfs/internal/cli"
@@ -107,6 +108,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&masters, "masters", "", "addresses of the masters, separated by commas; one that answers is enough. The first start needs a token before them: TOKEN@ADDRESS,...")
 	f.StringSliceVar(&cfg.Dirs, "dir", nil, "data folder; give one for each disk")
 	f.StringVar(&cfg.KeyDir, "key-dir", "", "folder for this server's private key, so that no data disk has it (default: each data folder)")
+	f.StringVar(&cfg.Class, "class", "", "class of its disks, such as hdd, for policies with on=CLASS; after the first start, 'dfs servers class' changes it")
+	cli.Reads(f, "class", dfs.ClassName)
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.Uint32Var(&cfg.Weight, "weight", 0, "share of the data, relative to other servers (default: size of the disks in GiB)")

@@ -49,13 +49,17 @@ Exit codes: 0 the cluster can hold it, 5 it cannot.`,
 		Example: "  dfs policy test ec=4+2",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			l, err := dfs.ParseLayout(strings.Join(args, " ")) // copies = 2
-			if err != nil {
+			policy := strings.Join(args, " ") // copies = 2
+			if _, _, err := dfs.CutPolicy(policy); err != nil {
 				return cli.Usagef("%w", err)
 			}
 			status, err := g.fetchStatus(cmd.Context())
 			if err != nil {
 				return err
+			}
+			l, err := status.classNames.ParsePolicy(policy)
+			if err != nil {
+				return cli.Usagef("%w", err)
 			}
 			v := policyTest(&status, l)
 			t := command.Table{
@@ -75,17 +79,17 @@ Exit codes: 0 the cluster can hold it, 5 it cannot.`,
 func policyTest(status *statusView, l dfs.Layout) policyTestView {
 	var servers []dfs.Server
 	for i, s := range status.Servers {
-		x := dfs.Server{ID: dfs.NodeID(i + 1), Name: s.Name, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: dfs.ServerUp}
+		x := dfs.Server{ID: dfs.NodeID(i + 1), Name: s.Name, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: dfs.ServerUp, Class: s.class}
 		if s.State == dfs.ServerDrain.String() || s.State == dfs.ServerGone.String() {
 			x.State = dfs.ServerDrain
 		}
 		servers = append(servers, x)
 	}
 	v := policyTestView{
-		Schema: "dfs.policy.test/v1", Policy: l.String(), WritesAt: l.MinWrite(),
+		Schema: "dfs.policy.test/v1", Policy: status.classNames.Policy(l), WritesAt: l.MinWrite(),
 		Overhead: fmt.Sprintf("%.2f", float64(l.Width())/float64(l.Data())),
 	}
-	if err := cmp.Or(placement.Holds(servers, l), roomFor(status, l)); err != nil {
+	if err := cmp.Or(placement.HoldsIn(status.classNames, servers, l), roomFor(status, l)); err != nil {
 		v.Reason = err.Error()
 		return v
 	}
@@ -116,7 +120,8 @@ func newPolicyApply(g *global) *cobra.Command {
 		Short: "Convert existing files to their folder's policy",
 		Long: `Converts each file below PATH to the policy of its folder: from copies to erasure
 coding, or the other way round. Programs can use the files meanwhile, and the times of
-files do not change. The old space is free some minutes later.
+files do not change. The old space is free some minutes later. Data that an aging rule or an
+S3 transition has moved stays, unless PATH is the file itself.
 
 This starts a job of the cluster. It continues when this command or the leading master
 ends. "dfs jobs" shows how far it is, and pauses, resumes or cancels it. After a cancel,
@@ -199,7 +204,7 @@ func (g *global) policyOver(ctx context.Context, path string, fromRoot bool) (df
 	if err != nil {
 		return 0, err
 	}
-	return dfs.ParseLayout(parent.Policy)
+	return parent.layout, nil
 }
 
 // awaitJob waits until a job has ended, and reports its progress.
@@ -252,7 +257,7 @@ func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where 
 	err = g.AdminStream(cmd.Context(), path, func(ctx context.Context, admin adminpb.AdminClient) error {
 		a.counted, a.safest = map[dfs.Ino]bool{}, map[dfs.Ino]map[dfs.Ino]dfs.Layout{}
 		if a.admin, a.view = admin, (&applyView{Schema: "dfs.policy.apply/v1", Path: path}); where.Type == "folder" {
-			return a.walk(ctx, dfs.Ino(where.Ino), func() { a.view.Folders++ }, a.file)
+			return a.walk(ctx, dfs.Ino(where.Ino), func(ino dfs.Ino) { a.view.Folders, a.folder = a.view.Folders+1, ino }, a.file)
 		}
 		l, err := g.policyOver(ctx, path, fromRoot)
 		if err != nil {
@@ -273,12 +278,13 @@ type applying struct {
 	admin    adminpb.AdminClient
 	reported time.Time
 	view     *applyView
+	folder   dfs.Ino                            // whose files are counted now
 	counted  map[dfs.Ino]bool                   // files with several names
 	safest   map[dfs.Ino]map[dfs.Ino]dfs.Layout // by subvolume and file
 }
 
 // walk visits the folders of a tree, and the files with the policies of their folders.
-func (a *applying) walk(ctx context.Context, top dfs.Ino, folder func(), file func(context.Context, dfs.Ino, dfs.Layout) error) error {
+func (a *applying) walk(ctx context.Context, top dfs.Ino, folder func(dfs.Ino), file func(context.Context, dfs.Ino, dfs.Layout) error) error {
 	const page = 512
 	for todo := []dfs.Ino{top}; len(todo) > 0; {
 		ino := todo[len(todo)-1]
@@ -289,7 +295,7 @@ func (a *applying) walk(ctx context.Context, top dfs.Ino, folder func(), file fu
 		} else if err != nil {
 			return err
 		}
-		folder()
+		folder(ino)
 		for cookie, end := uint64(0), false; !end; {
 			list, err := a.fs.ReadDir(ctx, dfs.Cred{Checked: true}, ino, cookie, page, false)
 			if errors.Is(err, dfs.ESTALE) {
@@ -334,7 +340,7 @@ func (a *applying) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) err
 	}
 	differs := attr.Layout != layout
 	// The conversion of a clone moves shared data, and leaves this file's policy as it is.
-	for req, more := (&adminpb.WhereRequest{Ino: uint64(ino), Limit: command.WhereMax}), attr.Alloc > 0; more && !differs; {
+	for req, more := (&adminpb.WhereRequest{Ino: uint64(ino), Folder: uint64(a.folder), Limit: command.WhereMax}), attr.Alloc > 0; more && !differs; {
 		reply, err := a.admin.Where(ctx, req)
 		if status.Code(err) == codes.PermissionDenied { // a mount's certificate sees only the policy
 			break
@@ -342,7 +348,8 @@ func (a *applying) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) err
 			return err
 		}
 		for _, e := range reply.Extents {
-			req.Off, differs = e.Off+uint64(e.Len), differs || dfs.ChunkID(e.Chunk).Layout() != layout
+			l := dfs.ChunkID(e.Chunk).Layout()
+			req.Off, differs = e.Off+uint64(e.Len), differs || l != layout && !slices.Contains(reply.Aged, uint32(l))
 		}
 		more = reply.More && len(reply.Extents) > 0
 	}
@@ -361,7 +368,7 @@ func (a *applying) safestFor(ctx context.Context, file *dfs.Attr, own dfs.Layout
 	if safest == nil {
 		safest = map[dfs.Ino]dfs.Layout{}
 		a.safest[file.Area] = safest
-		err = a.walk(ctx, cmp.Or(file.Area, dfs.RootIno), func() {}, func(_ context.Context, ino dfs.Ino, l dfs.Layout) error {
+		err = a.walk(ctx, cmp.Or(file.Area, dfs.RootIno), func(dfs.Ino) {}, func(_ context.Context, ino dfs.Ino, l dfs.Layout) error {
 			if l.Parity() > safest[ino].Parity() {
 				safest[ino] = l
 			}

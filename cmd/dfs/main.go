@@ -72,6 +72,7 @@ func newCommand() *cobra.Command {
 		newDoctor(g),
 		newDebug(g),
 		newServers(g),
+		g.classes().Class(),
 		newDisks(g),
 		newWhere(g),
 		newCheck(g),

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/cmd/dfs/internal/classes"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/placement"
@@ -27,9 +28,9 @@ type policyView struct {
 	Fragments int    `json:"fragments"`
 }
 
-func newPolicyView(path string, l dfs.Layout) policyView {
+func newPolicyView(path string, names dfs.Classes, l dfs.Layout) policyView {
 	return policyView{
-		Schema: "dfs.policy/v1", Path: path, Exact: cli.Bytes(path), Policy: l.String(), Survives: l.Parity(), WritesAt: l.MinWrite(),
+		Schema: "dfs.policy/v1", Path: path, Exact: cli.Bytes(path), Policy: names.Policy(l), Survives: l.Parity(), WritesAt: l.MinWrite(),
 		Overhead: fmt.Sprintf("%.2f", float64(l.Width())/float64(l.Data())), Fragments: l.Width(),
 	}
 }
@@ -47,8 +48,12 @@ func newPolicy(g *global) *cobra.Command {
 		Short: "Choose replication or erasure coding for a folder",
 		Long: `A storage policy says how data is kept: copies=3, or ec=4+2 for erasure coding. New files
 and folders inherit the policy of their folder. Existing files keep their own until
-"dfs policy apply".`,
-	}, newPolicyGet(g), newPolicySet(g), newPolicyTest(g), newPolicyApply(g))
+"dfs policy apply". With a class, as in ec=4+2,on=hdd, only servers of that class get the data.`,
+	}, newPolicyGet(g), newPolicySet(g), newPolicyTest(g), newPolicyApply(g), g.classes().Age())
+}
+
+func (g *global) classes() classes.Commands {
+	return classes.Commands{Env: &g.Env, ConfirmLevel: g.confirmLevel}
 }
 
 func newPolicyGet(g *global) *cobra.Command {
@@ -63,11 +68,7 @@ func newPolicyGet(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			l, err := dfs.ParseLayout(where.Policy)
-			if err != nil {
-				return err
-			}
-			v := newPolicyView(args[0], l)
+			v := newPolicyView(args[0], where.classes, where.layout)
 			return g.Emit(cmd, v, v.table(), nil)
 		},
 	}
@@ -84,11 +85,11 @@ func newPolicySet(g *global) *cobra.Command {
 cluster has too few chunk servers for it. Existing subfolders keep their policies, unless
 you add --recursive.`,
 		Example: `  dfs policy set /mnt/dfs/scratch copies=2
-  dfs policy set --root /archive ec=4+2`,
+  dfs policy set --root /archive ec=4+2,on=hdd`,
 		Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			l, err := dfs.ParseLayout(strings.Join(args[1:], " ")) // copies = 2
-			if err != nil {
+			policy := strings.Join(args[1:], " ") // copies = 2
+			if _, _, err := dfs.CutPolicy(policy); err != nil {
 				return cli.Usagef("%w", err)
 			}
 			where, err := g.fetchWhere(cmd.Context(), args[0], fromRoot, 0, 1)
@@ -102,8 +103,12 @@ you add --recursive.`,
 			if err != nil {
 				return err
 			}
-			if have := upServers(&status); have < l.Width() {
-				return cli.Refusedf("%s needs %s, %d are up: add servers, or choose fewer copies", l, command.Count(l.Width(), "chunk server"), have)
+			l, err := status.classNames.ParsePolicy(policy)
+			if err != nil {
+				return cli.Usagef("%w", err)
+			}
+			if have := upServers(&status, l.Class()); have < l.Width() {
+				return cli.Refusedf("%s needs %s, %d are up: add servers, or choose fewer copies", status.classNames.Policy(l), command.Count(l.Width(), "chunk server"), have)
 			}
 			if err := roomFor(&status, l); err != nil {
 				return cli.Refusedf("%v", err)
@@ -113,7 +118,7 @@ you add --recursive.`,
 					return err
 				}
 			}
-			v := newPolicyView(args[0], l)
+			v := newPolicyView(args[0], status.classNames, l)
 			if !dryRun {
 				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l, recursive); err != nil {
 					return err
@@ -133,17 +138,17 @@ you add --recursive.`,
 func roomFor(status *statusView, l dfs.Layout) error {
 	used, buckets := map[dfs.Layout]bool{}, uint32(0)
 	for _, g := range status.Groups {
-		if have, err := dfs.ParseLayout(g.Policy); err == nil {
+		if have, err := status.classNames.ParsePolicy(g.Policy); err == nil {
 			used[have], buckets = true, max(buckets, g.Total)
 		}
 	}
 	return placement.RoomFor(l, used, buckets)
 }
 
-func upServers(status *statusView) int {
+func upServers(status *statusView, c dfs.Class) int {
 	n := 0
 	for _, s := range status.Servers {
-		if s.State == dfs.ServerUp.String() {
+		if s.State == dfs.ServerUp.String() && s.class == c {
 			n++
 		}
 	}
@@ -169,6 +174,9 @@ func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.L
 		err = setPolicyBelow(cmd.Context(), fs, ino, path, l)
 	} else if err == nil {
 		noteOtherPolicies(cmd, fs, ino, path)
+	}
+	if errors.Is(err, dfs.EINVAL) && l.Class() != 0 {
+		err = cli.Refusedf("the leader refuses this policy, and its log says why. A class needs all mounts and gateways upgraded: 'dfs clients list -o wide' shows their versions")
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w; the leader may still be placing the groups of a new policy: run this again", err)

@@ -92,12 +92,12 @@ func (g *global) refuseWeakening(ctx context.Context, path string, top dfs.Ino, 
 			safer = append(safer, "and there are more")
 			return errManyNames
 		default:
-			safer = append(safer, fmt.Sprintf("%s has %s", cli.Printable(path), a.Layout))
+			safer = append(safer, fmt.Sprintf("%s has %s", cli.Printable(path), fs.ClusterMap().Classes().Policy(a.Layout)))
 		}
 		return nil
 	})
 	if len(safer) > 0 {
-		err = cli.Refusedf("nothing has changed, because subfolders have a safer policy than %s: %s. Add --force to replace those too", l, strings.Join(safer, ", "))
+		err = cli.Refusedf("nothing has changed, because subfolders have a safer policy than %s: %s. Add --force to replace those too", fs.ClusterMap().Classes().Policy(l), strings.Join(safer, ", "))
 	}
 	return errors.Join(err, fs.Close())
 }
@@ -115,7 +115,7 @@ func noteOtherPolicies(cmd *cobra.Command, fs *client.FS, top dfs.Ino, path stri
 			return errManyNames
 		default:
 			named++
-			fmt.Fprintf(out, "note: %s keeps the policy %s for its files\n", cli.Printable(path), a.Layout)
+			fmt.Fprintf(out, "note: %s keeps the policy %s for its files\n", cli.Printable(path), fs.ClusterMap().Classes().Policy(a.Layout))
 		}
 		return nil
 	})

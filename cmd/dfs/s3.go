@@ -33,6 +33,7 @@ dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
 		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list, limit and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyPolicy(g), newKeyRemove(g)),
 		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketOmitted(), newBucketRemove(g)),
+		g.classes().StorageClass(),
 	)
 }
 

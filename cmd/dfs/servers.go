@@ -39,7 +39,7 @@ func newServers(g *global) *cobra.Command {
 		},
 	}
 	return cli.Group(&cobra.Command{Use: "servers", Short: "Show and change the chunk servers"}, list, newServersDrain(g), newServersResume(g),
-		newServersRemove(g), newServersReplace(g), newServersMaintenance(g), newServersWeight(g))
+		newServersRemove(g), newServersReplace(g), newServersMaintenance(g), newServersWeight(g), g.classes().ServerClass())
 }
 
 func newServersDrain(g *global) *cobra.Command {

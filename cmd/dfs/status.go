@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/cmd/dfs/internal/classes"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/cmd/dfs/internal/copies"
 	"dfs/internal/cli"
@@ -44,6 +46,9 @@ type statusView struct {
 	Sessions []sessionView   `json:"sessions"`
 	Mutes    []muteView      `json:"mutes"`
 	Copies   []copies.Age    `json:"copies,omitempty"`
+	Classes  []classes.View  `json:"classes"`
+
+	classNames dfs.Classes
 }
 
 // muteView is a health code that does not count, with the reasons that it hides now.
@@ -132,6 +137,9 @@ type serverView struct {
 	Weighted bool   `json:"weight_is_set"`               // by dfs servers weight
 	Default  uint32 `json:"weight_by_itself,omitempty"`  // if the masters have set another weight
 	Until    string `json:"maintenance_until,omitempty"` // RFC 3339
+	Class    string `json:"class"`
+
+	class dfs.Class
 }
 
 type groupView struct {
@@ -237,7 +245,7 @@ func viewOf(r *adminpb.StatusReply) statusView {
 	v := statusView{
 		Schema: "dfs.status/v1", Cluster: dfs.ClusterID(r.Cluster).String(), Health: r.Health,
 		Leader: r.Leader, Term: r.Term, Commit: r.Commit, Quorum: r.Quorum, Epoch: r.Epoch, Version: r.Version, Level: r.Level,
-		Capacity: capacityOf(r), Mutes: []muteView{}, Copies: copies.Ages(r.Copies),
+		Capacity: capacityOf(r), Mutes: []muteView{}, Copies: copies.Ages(r.Copies), Classes: classes.Views(r), classNames: r.Classes,
 		Inodes: r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
 		Reasons: reasonsOf(r.Reasons), Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
 	}
@@ -250,10 +258,10 @@ func viewOf(r *adminpb.StatusReply) statusView {
 	for _, x := range r.Servers {
 		v.Servers = append(v.Servers, serverView{Name: x.Name, ID: dfs.NodeID(x.Id).String(), Addr: x.Addr, Host: x.Host, Zone: x.Zone, Weight: x.Weight,
 			State: x.State, Alive: x.Alive, Total: x.TotalBytes, Used: x.UsedBytes, Free: x.FreeBytes, Groups: x.Groups, Version: x.Version,
-			Weighted: x.Weighted, Default: x.Told, Until: untilText(x.Until)})
+			Weighted: x.Weighted, Default: x.Told, Until: untilText(x.Until), Class: v.classNames.Name(dfs.Class(x.Class)), class: dfs.Class(x.Class)})
 	}
 	for _, x := range r.Groups {
-		v.Groups = append(v.Groups, groupView{Policy: dfs.Layout(x.Layout).String(), Total: x.Total, Clean: x.Clean, Degraded: x.Degraded, Unwritable: x.Unwritable, Misplaced: x.Misplaced})
+		v.Groups = append(v.Groups, groupView{Policy: v.classNames.Policy(dfs.Layout(x.Layout)), Total: x.Total, Clean: x.Clean, Degraded: x.Degraded, Unwritable: x.Unwritable, Misplaced: x.Misplaced})
 	}
 	if x := r.Repair; x != nil {
 		v.Repair = repairView{Chunks: x.Chunks, Critical: x.Critical, Lost: x.Lost, Waiting: x.Waiting, Bytes: x.Bytes, Rate: x.BytesPerSecond, Epoch: x.Epoch}
@@ -299,6 +307,9 @@ func (v *statusView) print(w io.Writer, wide bool) {
 	}
 	fmt.Fprintf(w, "leader    %s, term %d, map epoch %d\n", cli.Printable(v.Leader), v.Term, v.Epoch)
 	v.Capacity.print(w)
+	for _, c := range v.Classes[:len(v.classNames)] {
+		fmt.Fprintln(w, c)
+	}
 	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", command.Count(int(v.Inodes), "inode"), command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Orphans), "orphan"), command.Count(len(v.Sessions), "session"))
 	if b := v.Backlog; b != (backlogView{}) {
 		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of garbage in other chunks\n", command.Count(int(b.Files), "removed file"), command.Count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
@@ -356,6 +367,12 @@ func serverTable(servers []serverView) command.Table {
 	for _, s := range servers {
 		t.Rows = append(t.Rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
 			s.Host, s.Zone, s.weightText(), s.ID, s.Version})
+	}
+	if slices.ContainsFunc(servers, func(s serverView) bool { return s.class != 0 }) {
+		for i, s := range servers {
+			t.Rows[i] = slices.Insert(t.Rows[i], t.Narrow, s.Class)
+		}
+		t.Columns, t.Narrow = slices.Insert(t.Columns, t.Narrow, "CLASS"), t.Narrow+1
 	}
 	return t
 }

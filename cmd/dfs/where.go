@@ -17,6 +17,9 @@ import (
 
 // whereView is the schema of `dfs where -o json`.
 type whereView struct {
+	layout  dfs.Layout
+	classes dfs.Classes
+
 	Schema  string       `json:"schema"` // dfs.where/v1
 	Path    string       `json:"path"`
 	Exact   []byte       `json:"path_bytes,omitempty"` // when it is not UTF-8
@@ -85,10 +88,12 @@ func (g *global) fetchWhere(ctx context.Context, path string, fromRoot bool, off
 	}
 	v := &whereView{
 		Schema: "dfs.where/v1", Path: path, Exact: cli.Bytes(path), Ino: reply.Ino, Type: command.TypeText(reply.Mode), Size: reply.Size,
-		Policy: dfs.Layout(reply.Layout).String(), Epoch: reply.Epoch, Extents: []extentView{}, More: reply.More,
+		layout: dfs.Layout(reply.Layout), classes: reply.Classes, Epoch: reply.Epoch, Extents: []extentView{}, More: reply.More,
 	}
+	v.Policy = v.classes.Policy(v.layout)
 	for _, e := range reply.Extents {
-		x := extentView{Off: e.Off, Len: e.Len, Chunk: dfs.ChunkID(e.Chunk).String(), Record: e.Record, Group: dfs.PG(e.Pg).String(), Sealed: e.Sealed}
+		group := fmt.Sprintf("%s/%d", v.classes.Policy(dfs.PG(e.Pg).Layout()), dfs.PG(e.Pg).Bucket())
+		x := extentView{Off: e.Off, Len: e.Len, Chunk: dfs.ChunkID(e.Chunk).String(), Record: e.Record, Group: group, Sealed: e.Sealed}
 		for _, f := range e.Fragments {
 			x.Fragments = append(x.Fragments, fragmentView{Server: f.Name, Zone: f.Zone, State: f.State})
 		}

@@ -164,6 +164,16 @@ var Codes = []Code{
 		Next:    "delete files, or add servers or disks",
 	},
 	{
+		Name: "CLASS_NEARLY_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "The chunk servers of one class have less than a tenth of their space free. When they are full, writes to that class fail, even if other classes have room.",
+		Next:    "delete files, add servers or disks to the class, or move files to another one with 'dfs policy age'",
+	},
+	{
+		Name: "AGING_STUCK", Severity: Note, AlertAfter: time.Hour,
+		Meaning: "Files that are due by an aging rule or an S3 transition could not be moved. They stay where they are, and the leader tries again.",
+		Next:    "mend the cause that the message names",
+	},
+	{
 		Name: "SPACE_KEPT", Severity: Note, AlertAfter: 3 * time.Minute,
 		Meaning: "Space is short while a setting keeps bytes that no file needs. After a restore or a recovery, removing older files frees nothing (keep-unknown-until). The bytes of a backup file go when writers need the space (keep-dead-until).",
 		Next:    "add space; 'dfs status' names the setting",

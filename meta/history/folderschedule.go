@@ -89,7 +89,7 @@ func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error 
 	if len(list) == 0 {
 		return nil
 	}
-	if k.SpaceIsShort() {
+	if k.RootIsShort() {
 		k.room.noteYield()
 		return nil
 	}

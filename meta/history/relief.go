@@ -118,7 +118,27 @@ func (r *relief) endShortage() error {
 	if waits := refused && !masters && !k.room.useless.Load(); !waits && time.Now().Before(r.next) || k.restoring.Load() > 0 {
 		return nil
 	}
-	base := spaceGoal{freeSpace: freeSpaceOf(k.cfg.Gossip(), k.group.Map()), m: k.group.Map(), stored: k.cfg.Chunks.StoredBytes(), live: k.cfg.Chunks.State().Usage.Live}
+	spaces := k.spaces()
+	if len(spaces) == 1 || masters {
+		return r.relieve(spaces[0], coming, refused, masters)
+	}
+	for _, f := range spaces {
+		if !f.needy(refused) {
+			continue
+		}
+		if err := r.relieve(f, coming, refused, false); err != nil || r.next.IsZero() || refused && !k.room.useless.Load() {
+			return err
+		}
+	}
+	return nil
+}
+
+// relieve is endShortage for one class, or for the masters.
+func (r *relief) relieve(f freeSpace, coming map[dfs.NodeID]uint64, refused, masters bool) error {
+	k := r.k
+	u := k.cfg.Chunks.State().Usage
+	share := float64(u.ByClass[f.class]+1) / float64(u.Stored+1)
+	base := spaceGoal{freeSpace: f, m: k.group.Map(), stored: k.cfg.Chunks.StoredBytes(), live: uint64(share * float64(u.Live))}
 	goal := func(writers bool) query.Goal {
 		if masters {
 			return new(bytesGoal(k.cfg.Lacking()))
@@ -167,6 +187,9 @@ func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal fu
 	s := r.shortening()
 	plan := func(writers bool) ([]query.Cut, query.Goal) {
 		g := goal(writers)
+		if space, is := g.(*spaceGoal); is && len(space.m.Classes()) > 1 {
+			s.Class = &space.class
+		}
 		cuts, planErr := h.Plan(s, g)
 		if err = cmp.Or(err, planErr); err != nil || !g.Reached(false) {
 			return nil, nil

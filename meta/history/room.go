@@ -2,9 +2,11 @@ package history
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"dfs"
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
@@ -54,9 +56,20 @@ func (k *Keeper) hurry() error {
 	return err
 }
 
-// SpaceIsShort reports whether the masters or too many chunk servers have little free space, or writers are refused.
+// SpaceIsShort reports whether the masters or too many chunk servers of a class have little free space, or writers are refused.
 func (k *Keeper) SpaceIsShort() bool {
-	return k.term.Full() || within(&k.room.asked, roomAsked) || freeSpaceOf(k.cfg.Gossip(), k.group.Map()).short()
+	return k.term.Full() || within(&k.room.asked, roomAsked) || slices.ContainsFunc(k.spaces(), freeSpace.short)
+}
+
+// RootIsShort is SpaceIsShort for the class of the root's policy. A full archive must not end everybody's snapshots.
+func (k *Keeper) RootIsShort() bool {
+	m := k.group.Map()
+	if len(m.Classes()) < 2 {
+		return k.SpaceIsShort()
+	}
+	var root dfs.Attr
+	_ = k.node.LocalRead(func(v meta.View) (err error) { root, err = v.GetAttr(dfs.RootIno); return err }) // else class 0 counts
+	return k.term.Full() || freeSpaceOf(k.cfg.Gossip(), m, root.Layout.Class()).needy(within(&k.room.asked, roomAsked))
 }
 
 // MakeRoom has the leader free history for a mount that has found the chunk servers full. A mount cannot end history by

@@ -111,7 +111,7 @@ func (k *Keeper) createScheduled(name string) error {
 		return nil
 	}
 	k.missed.Add(1)
-	if k.SpaceIsShort() {
+	if k.RootIsShort() {
 		k.room.noteYield()
 		return nil
 	}

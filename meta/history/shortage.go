@@ -17,34 +17,51 @@ const (
 	reliefPart   = 64       // or this part of its space
 )
 
-// freeSpace is the space of the chunk servers that take writes.
+// freeSpace is the space of the chunk servers of one class that take writes.
 type freeSpace struct {
+	class   dfs.Class
 	servers []gossip.Member
 	width   int // servers that the widest policy needs
 	away    int // servers that are down. Their return would bring space back, so they count as having some
 }
 
-func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
-	if g == nil || m == nil {
+func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap, c dfs.Class) (f freeSpace) {
+	if f.class = c; g == nil || m == nil {
 		return f
 	}
 	for _, x := range g.Members() {
-		if s := m.Server(x.ID); s != nil && s.State == dfs.ServerUp && x.Alive && x.Total > 0 {
+		if s := m.Server(x.ID); s != nil && s.Class == c && s.State == dfs.ServerUp && x.Alive && x.Total > 0 {
 			f.servers = append(f.servers, x)
 		}
 	}
 	if slices.ContainsFunc(f.servers, repair.NearlyFull) {
 		for _, s := range m.Servers {
-			if s.State == dfs.ServerUp || s.State == dfs.ServerDown && !s.Leaving {
+			if s.Class == c && (s.State == dfs.ServerUp || s.State == dfs.ServerDown && !s.Leaving) {
 				f.away++
 			}
 		}
 		f.away -= len(f.servers)
 		for pg := range m.Home {
-			f.width = max(f.width, pg.Layout().Width())
+			if pg.Layout().Class() == c {
+				f.width = max(f.width, pg.Layout().Width())
+			}
 		}
 	}
 	return f
+}
+
+// spaces returns the space of each class.
+func (k *Keeper) spaces() (list []freeSpace) {
+	m := k.group.Map()
+	for c := range dfs.Class(max(len(m.Classes()), 1)) {
+		list = append(list, freeSpaceOf(k.cfg.Gossip(), m, c))
+	}
+	return list
+}
+
+// needy reports whether the class is short of space, or may be the one that has refused writers.
+func (f freeSpace) needy(refused bool) bool {
+	return f.short() || refused && slices.ContainsFunc(f.servers, repair.NearlyFull)
 }
 
 // short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
@@ -67,7 +84,7 @@ type spaceGoal struct {
 	writers bool // some room for refused writers is enough
 	m       *dfs.ClusterMap
 	stored  map[dfs.NodeID]uint64
-	live    uint64 // of all chunks
+	live    uint64 // of the chunks of the class
 
 	gain     map[dfs.NodeID]uint64
 	spread   uint64 // bytes that are freed in any chunks

@@ -270,11 +270,14 @@ func (t *Table) NoteSettled(id dfs.SessionID, number uint64) {
 }
 
 // WithoutQuotas lists the sessions whose clients would exceed quotas.
-func (t *Table) WithoutQuotas() (ids []dfs.SessionID) {
+func (t *Table) WithoutQuotas() []dfs.SessionID { return t.Without(metapb.Feature_FEATURE_QUOTAS) }
+
+// Without lists the sessions whose clients lack a feature.
+func (t *Table) Without(f metapb.Feature) (ids []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range t.sessions {
-		if s.state != sessionGone && s.state != sessionAbandoned && !s.understands(metapb.Feature_FEATURE_QUOTAS) {
+		if s.state != sessionGone && s.state != sessionAbandoned && !s.understands(f) {
 			ids = append(ids, id)
 		}
 	}

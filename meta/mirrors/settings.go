@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/aging"
 	"dfs/meta/delta"
 	"dfs/meta/keys"
 	"dfs/meta/row"
@@ -70,7 +71,15 @@ func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byt
 			out.HistoryLimits = append(out.HistoryLimits, &mirrorpb.Settings_HistoryLimit{Path: p, Bytes: limits[area]})
 		}
 	}
-	if err = cmp.Or(err, quotasErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
+	rules, rulesErr := aging.List(v)
+	config, configErr := v.Config()
+	for _, r := range rules {
+		if p := pathOf(r.Folder); len(p) > 0 {
+			policy := (&dfs.ClusterMap{Settings: config}).Classes().Policy(r.Layout)
+			out.Aging = append(out.Aging, &mirrorpb.Settings_Aging{Path: p, AfterSeconds: int64(r.After.Seconds()), Policy: policy})
+		}
+	}
+	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
 	return proto.Marshal(out)

@@ -51,7 +51,7 @@ func (l *Leader) followPath(ctx context.Context, c *mirrorpb.Copy) error {
 // expire takes its snapshots from a copy that is late, if space is short or a week has passed. Its next round reads everything.
 func (l *Leader) expire(ctx context.Context, c *mirrorpb.Copy) error {
 	patience := holdFor + time.Duration(c.Plan.EveryNanos)
-	if l.cfg.History.SpaceIsShort() {
+	if l.cfg.History.RootIsShort() {
 		patience = min(patience, lateAfter(c))
 	}
 	if g := l.group.Guard(); len(c.Areas) == 0 || g.Calendar().Age(time.Unix(0, c.HeldNanos)) < patience || !g.Allows() {

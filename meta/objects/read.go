@@ -39,6 +39,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	if req.Extents {
 		extents = foundExtents
 	}
+	hasClasses := l.group.Map().Settings[object.StorageClassesSetting] != ""
 	err = l.inBucket(ctx, l.group.Read, scope, func(k *keys.Bucket) (err error) {
 		if out.Bucket = uint64(k.Folder); req.About {
 			out.About, err = l.about(k)
@@ -46,6 +47,8 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 			o.Attr, err = k.Place(string(req.Key), &condition)
 		} else if o, err = k.Find(string(req.Key), object.VersionID(req.Version), extents); err == nil && req.CopyTo != nil {
 			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
+		} else if err == nil && scope.Snapshot == "" && hasClasses {
+			out.Stored, err = storedAs(k.V, o.Attr.Ino, false)
 		}
 		return err
 	})
@@ -141,7 +144,10 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 		}
 	}
 	out.Next, out.NextVersion = page.Next, uint64(page.NextVersion)
-	return out, nil
+	if req.Stored && scope.Snapshot == "" {
+		err = l.noteStored(ctx, out.Keys, req.Ages)
+	}
+	return out, err
 }
 
 // list reads the names of a page at one moment. If mounts have changed its files, it reads their attributes once more.

@@ -34,6 +34,7 @@ type Shortening struct {
 	Now    time.Time
 	Floor  time.Duration       // the setting snapshot-floor
 	Taken  map[dfs.Ino]float64 // bytes that earlier plans have taken: they still count as a cause
+	Class  *dfs.Class          // only bytes on this class help; nil: all do
 }
 
 // Cut is a step of a plan. It takes a snapshot from an area, or the area's trash up to a place.
@@ -50,6 +51,18 @@ type shortener struct {
 	Shortening
 	goal Goal
 	cuts []Cut
+	lead map[*holding]int64 // sampled bytes on Class, less those elsewhere
+}
+
+// helps reports whether freeing a part serves the goal. Bytes outside the sample are where most of their area's are.
+func (p *shortener) helps(a *holding, part part) bool {
+	switch {
+	case p.Class == nil:
+		return true
+	case part.chunk == 0:
+		return p.lead[a] > 0
+	}
+	return part.chunk.Layout().Class() == *p.Class
 }
 
 // Plan takes history until it reaches a goal, or none is left above the floor. The areas whose history has grown most of late
@@ -59,13 +72,19 @@ func (h *Holdings) Plan(s Shortening, goal Goal) ([]Cut, error) {
 	if top == nil {
 		return nil, nil
 	}
-	p := &shortener{Holdings: h, Shortening: s, goal: goal}
+	p := &shortener{Holdings: h, Shortening: s, goal: goal, lead: map[*holding]int64{}}
 	blame := map[*holding]float64{}
 	for _, a := range top.inside {
 		clear(a.gone)
 		a.emptied, blame[a] = 0, s.Taken[a.area]
 		for part, x := range a.parts {
 			x.keepers = part.end - part.first + min(part.batch, 1)
+			if part.chunk != 0 && p.helps(a, part) {
+				p.lead[a] += int64(x.bytes)
+			} else if part.chunk != 0 {
+				p.lead[a] -= int64(x.bytes)
+				continue
+			}
 			blame[a] += float64(x.bytes) * (retention.Faded(s.Now.Sub(p.since(a, part).Time())) + 1e-9)
 		}
 	}
@@ -143,7 +162,7 @@ func (p *shortener) useful(a *holding, stays func(*meta.Snapshot) bool, from fun
 	}
 	opened, batches := make([]int, len(a.holders)+1), 0
 	for part, x := range a.parts {
-		if x.keepers > 0 && staying[part.first] == staying[part.end] {
+		if x.keepers > 0 && p.helps(a, part) && staying[part.first] == staying[part.end] {
 			opened[part.first]++
 			opened[part.end]--
 			batches = max(batches, part.batch)
@@ -216,7 +235,9 @@ func (p *shortener) release(a *holding, of func(part) bool) (freed uint64) {
 			continue
 		}
 		if x.keepers--; x.keepers == 0 {
-			p.goal.Gain(part.chunk, x.bytes)
+			if p.helps(a, part) {
+				p.goal.Gain(part.chunk, x.bytes)
+			}
 			freed += x.bytes
 		}
 	}

@@ -108,6 +108,10 @@ func (kp *Keeper) Unwritable(m *dfs.ClusterMap, without map[dfs.NodeID]bool) (gr
 			failed[x.ID] = x.Free == 0 && x.Trouble&(gossip.DiskHung|gossip.DiskUnreadable) != 0
 		}
 	}
+	var served [dfs.ClassesMax]bool // the default policy has groups even if all servers have other classes
+	for _, s := range m.Servers {
+		served[s.Class] = served[s.Class] || s.State != dfs.ServerGone
+	}
 	for pg, acting := range m.Acting {
 		left := 0
 		for _, id := range acting {
@@ -115,7 +119,7 @@ func (kp *Keeper) Unwritable(m *dfs.ClusterMap, without map[dfs.NodeID]bool) (gr
 				left++
 			}
 		}
-		if left < pg.Layout().MinWrite() && !slices.Contains(givenUp, pg.Layout()) {
+		if left < pg.Layout().MinWrite() && served[pg.Layout().Class()] && !slices.Contains(givenUp, pg.Layout()) {
 			groups++
 		}
 	}

@@ -347,7 +347,7 @@ func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 //
 // +checklocks:x.mu
 func (x *chunkIndex) freeLocked(id dfs.ChunkID, k chunkRecord, n int) {
-	x.state.Usage.add(k, n)
+	x.state.Usage.add(id.Layout().Class(), k, n)
 	if id.Layout().Parity() == 0 {
 		x.state.Single += uint64(n) * k.live
 	}

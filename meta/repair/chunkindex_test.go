@@ -219,6 +219,7 @@ func (s *stored) full() full {
 		out.kept[c.ID] = k
 		st.Usage.Live += c.Live
 		st.Usage.Stored += uint64(bits.OnesCount32(c.Present)) * uint64(c.Committed)
+		st.Usage.ByClass[c.ID.Layout().Class()] += uint64(bits.OnesCount32(c.Present)) * uint64(c.Committed)
 		switch width := uint64(c.ID.Layout().Width()); {
 		case k.isReclaimable(c.ID):
 			out.dying[c.ID] = true

@@ -157,33 +157,45 @@ func (kp *Keeper) seen(chunks int) uint64 {
 // are too few servers for it. With keeps, a file only gets the layout of its folder. A layout in use is then
 // allowed even if a server was removed since, because new files of the folder get it too.
 func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bool) (dfs.Errno, error) {
-	if !layout.Valid() {
+	refusal, err := kp.Prepare(ctx, layout, keeps)
+	if refusal != nil {
+		kp.logger.Info("policy refused", "policy", layout, "err", refusal)
 		return dfs.EINVAL, nil
 	}
+	return dfs.OK, err
+}
+
+// Prepare is PrepareLayout with the reason for a refusal.
+func (kp *Keeper) Prepare(ctx context.Context, layout dfs.Layout, keeps bool) (refusal, failure error) {
 	var m *dfs.ClusterMap
 	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
-		return 0, err
+		return nil, err
 	}
-	if err := placement.Holds(m.Servers, layout); err != nil && (!keeps || !layoutsOf(m)[layout]) {
-		kp.logger.Info("policy refused", "policy", layout, "err", err)
-		return dfs.EINVAL, nil
+	if err := placement.HoldsIn(m.Classes(), m.Servers, layout); err != nil && (!keeps || !layoutsOf(m)[layout]) {
+		return err, nil
+	}
+	if layout.Class() != 0 && !UsesClasses(m) {
+		if old, err := kp.cfg.WithoutClasses(ctx); err != nil {
+			return nil, err
+		} else if old != "" {
+			return fmt.Errorf("some clients know no classes: upgrade %s", old), nil
+		}
 	}
 	kp.mapMu.Lock()
 	defer kp.mapMu.Unlock()
 	// Read again, because another layout or a split may have come first.
 	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
-		return 0, err
+		return nil, err
 	}
 	if err := placement.RoomFor(layout, layoutsOf(m), m.Buckets); err != nil {
-		kp.logger.Warn("policy refused", "policy", layout, "err", err)
-		return dfs.EINVAL, nil
+		return err, nil
 	}
 	if err := kp.setGivenUp(ctx, m, slices.DeleteFunc(GivenUp(m), func(l dfs.Layout) bool { return l == layout })); err != nil {
-		return 0, err
+		return nil, err
 	}
 	// Many groups take several changes. The leader finishes them if the caller gives up, so its next try is short.
 	_, err := kp.changeMapLocked(kp.ctx, []dfs.Layout{layout}, nil)
-	return dfs.OK, kp.group.Failure(err)
+	return nil, kp.group.Failure(err)
 }
 
 // setState changes the state of a server, unless the server has changed since it was looked at.

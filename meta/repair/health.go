@@ -217,7 +217,7 @@ func (kp *Keeper) observe(m *dfs.ClusterMap, alive map[dfs.NodeID]bool, complete
 func (kp *Keeper) drainFrozen(m *dfs.ClusterMap, frozen map[dfs.NodeID]bool) {
 	for i := range m.Servers {
 		x := &m.Servers[i]
-		if x.State != dfs.ServerUp || !frozen[x.ID] || !holdWithout(m, frozen) {
+		if x.State != dfs.ServerUp || !frozen[x.ID] || !holdWithout(m, x.Class, frozen) {
 			continue
 		}
 		// A server of an older version says this by gossip only.
@@ -234,9 +234,9 @@ func (kp *Keeper) drainFrozen(m *dfs.ClusterMap, frozen map[dfs.NodeID]bool) {
 	}
 }
 
-// holdWithout reports whether the other servers can hold all data without some.
-func holdWithout(m *dfs.ClusterMap, some map[dfs.NodeID]bool) bool {
-	return holdAll(m, without(m.Servers, some)) == nil
+// holdWithout reports whether the other servers can hold all data of a class without some.
+func holdWithout(m *dfs.ClusterMap, c dfs.Class, some map[dfs.NodeID]bool) bool {
+	return holdAll(m, without(m.Servers, some), c) == nil
 }
 
 // setStates gives the servers of a map their observed states. It also plans the homes anew when that is due.

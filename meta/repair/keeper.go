@@ -47,6 +47,8 @@ type Config struct {
 	KeepsUnknown func() bool                          // nothing may be deleted, because the metadata was restored
 	SpaceIsShort func() bool
 	Hurries      func() bool // something was just freed whose space is needed now
+	// WithoutClasses names the clients of older versions.
+	WithoutClasses func(context.Context) (string, error)
 	// Unreplayed returns the groups with open chunks whose last fsyncs cannot be read yet. It may be nil.
 	Unreplayed func(*dfs.ClusterMap) map[dfs.PG]bool
 	// CopyNeeds reports whether a restore of the metadata may still need bytes that have been dead since a time.

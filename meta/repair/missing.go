@@ -249,10 +249,14 @@ func (x *chunkIndex) repairBytes(full map[dfs.NodeID]bool) (epoch dfs.Epoch, byt
 type Usage struct {
 	Stored uint64 // raw bytes of the fragments that are there
 	Live   uint64 // bytes that extents of files and snapshots refer to
+
+	ByClass [dfs.ClassesMax]uint64 // the parts of Stored
 }
 
 // add adds a chunk, or takes it away with n -1.
-func (u *Usage) add(k chunkRecord, n int) {
-	u.Stored += uint64(n * bits.OnesCount32(k.present) * int(k.committed-min(k.reclaimed, k.committed)))
+func (u *Usage) add(c dfs.Class, k chunkRecord, n int) {
+	stored := uint64(n * bits.OnesCount32(k.present) * int(k.committed-min(k.reclaimed, k.committed)))
+	u.Stored += stored
+	u.ByClass[c] += stored
 	u.Live += uint64(n) * k.live
 }

@@ -20,8 +20,11 @@ import (
 // maintenanceMax is how long a maintenance may take.
 const maintenanceMax = 7 * 24 * time.Hour
 
-// SetServer changes the role of a chunk server: drain, replace, resume, remove, maintenance or weight.
+// SetServer changes the role of a chunk server: drain, replace, resume, remove, maintenance, weight or class.
 func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (*adminpb.SetServerReply, error) {
+	if req.Change == adminpb.SetServerRequest_CLASS {
+		return &adminpb.SetServerReply{}, kp.setClass(ctx, req.Name, req.Class)
+	}
 	var doubts map[dfs.NodeID]string
 	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 || req.Change == adminpb.SetServerRequest_REMOVE && !req.Force {
 		doubts = kp.Doubts(ctx)
@@ -134,16 +137,16 @@ func drain(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server) error {
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is down: nothing can be moved off it; bring it back, or remove it", x.Name)
 	}
 	x.State, x.Leaving = dfs.ServerDrain, true
-	if err := holdAll(m, servers); err != nil {
+	if err := holdAll(m, servers, x.Class); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "without chunk server %s there are too few: %v", x.Name, err)
 	}
 	return nil
 }
 
-// holdAll returns an error when servers cannot hold all layouts in use.
-func holdAll(m *dfs.ClusterMap, servers []dfs.Server) error {
+// holdAll returns an error when servers cannot hold all layouts that are in use on a class.
+func holdAll(m *dfs.ClusterMap, servers []dfs.Server, c dfs.Class) error {
 	for layout := range layoutsOf(m) {
-		if err := placement.Holds(servers, layout); err != nil && !slices.Contains(GivenUp(m), layout) {
+		if err := placement.HoldsIn(m.Classes(), servers, layout); err != nil && layout.Class() == c && !slices.Contains(GivenUp(m), layout) {
 			return err
 		}
 	}
@@ -160,6 +163,8 @@ func replaced(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server, successor 
 		return status.Errorf(codes.InvalidArgument, "chunk server %s cannot replace itself", x.Name)
 	case y.State != dfs.ServerUp:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is %v: it takes no data", y.Name, y.State)
+	case y.Class != x.Class:
+		return status.Errorf(codes.FailedPrecondition, "chunk server %[1]s is of another class than %[2]s: run 'dfs servers class %[1]s %[3]s' first", y.Name, x.Name, m.Classes().Name(x.Class))
 	case y.Zone != x.Zone:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is in zone %q, and %s in %q: start it with --zone %s, or drain %s instead", y.Name, y.Zone, x.Name, x.Zone, x.Zone, x.Name)
 	}

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/gossip"
 	"dfs/meta"
+	"dfs/placement"
 )
 
 // A chunk server's share of the data is the size of its disks, as long as programs other than dfs use about as much
@@ -43,8 +44,21 @@ func (r room) worse(all, free float64) bool {
 	return has < (1-part)*all && float64(r.free) < (1-unevenFree)*free-max(gibibyte, freeNoise*float64(r.disk))
 }
 
-// uneven reports whether one of the servers in rooms is worse off than the rest of them.
+// uneven reports whether one of the servers in rooms is worse off than the rest of its class.
 func uneven(servers []dfs.Server, rooms map[dfs.NodeID]room) bool {
+	return len(unevenClasses(servers, rooms)) > 0
+}
+
+func unevenClasses(servers []dfs.Server, rooms map[dfs.NodeID]room) (list []dfs.Class) {
+	for c := range dfs.Class(dfs.ClassesMax) {
+		if oneIsWorse(placement.OfClass(servers, c), rooms) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func oneIsWorse(servers []dfs.Server, rooms map[dfs.NodeID]room) bool {
 	var weight, all, free float64
 	for i := range servers {
 		if r, ok := rooms[servers[i].ID]; ok {
@@ -58,18 +72,15 @@ func uneven(servers []dfs.Server, rooms map[dfs.NodeID]room) bool {
 	})
 }
 
-// evenShares returns the servers with the shares that they should have. Servers that are even keep theirs.
+// evenShares returns the servers with the shares that they should have. Classes that are even keep theirs.
 // Otherwise each server in rooms gets its room in GiB as its share. A move of data changes no server's room, so the
 // new shares still hold after all moves.
 func evenShares(servers []dfs.Server, rooms map[dfs.NodeID]room) []dfs.Server {
-	if !uneven(servers, rooms) {
-		return servers
-	}
-	out := slices.Clone(servers)
+	out, classes := slices.Clone(servers), unevenClasses(servers, rooms)
 	for i := range out {
 		s := &out[i]
 		r, ok := rooms[s.ID]
-		if !ok {
+		if !ok || !slices.Contains(classes, s.Class) {
 			continue
 		}
 		if s.Told == 0 {

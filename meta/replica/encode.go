@@ -156,7 +156,7 @@ func putMapToProto(op *meta.PutMap) *logpb.PutMap {
 		Epoch: uint64(op.Epoch),
 		Servers: slice(op.Servers, func(s dfs.Server) *logpb.Server {
 			return &logpb.Server{Id: uint64(s.ID), Name: s.Name, Addr: s.Addr, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: uint32(s.State),
-				Leaving: s.Leaving, Weighted: s.Weighted, Until: s.Until, Told: s.Told}
+				Leaving: s.Leaving, Weighted: s.Weighted, Until: s.Until, Told: s.Told, Class: uint32(s.Class)}
 		}),
 		Acting: slice(op.Acting, func(h meta.Home) *logpb.Acting {
 			return &logpb.Acting{Pg: uint32(h.PG), Servers: nodesToProto(h.Servers), Seen: h.Seen}
@@ -169,7 +169,7 @@ func putMapFromProto(op *logpb.PutMap) *meta.PutMap {
 		Epoch: dfs.Epoch(op.Epoch),
 		Servers: slice(op.Servers, func(s *logpb.Server) dfs.Server {
 			return dfs.Server{ID: dfs.NodeID(s.GetId()), Name: s.GetName(), Addr: s.GetAddr(), Host: s.GetHost(), Zone: s.GetZone(), Weight: s.GetWeight(), State: dfs.ServerState(s.GetState()),
-				Leaving: s.GetLeaving(), Weighted: s.GetWeighted(), Until: s.GetUntil(), Told: s.GetTold()}
+				Leaving: s.GetLeaving(), Weighted: s.GetWeighted(), Until: s.GetUntil(), Told: s.GetTold(), Class: dfs.Class(s.GetClass())}
 		}),
 		Acting: slice(op.Acting, func(a *logpb.Acting) meta.Home {
 			return meta.Home{PG: dfs.PG(a.GetPg()), Servers: nodesFromProto(a.GetServers()), Seen: a.GetSeen()}

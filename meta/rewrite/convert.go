@@ -17,6 +17,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/aging"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
 	"dfs/meta/query"
@@ -28,6 +29,7 @@ type conversion struct {
 	jobs  *Jobs
 	mover Mover
 	saved time.Time // the last save
+	rules aging.Rules
 
 	searching turn.Mutex             // held over reads
 	safest    map[dfs.Ino]linkedFile // see safestLayouts; nil: not needed yet
@@ -41,6 +43,10 @@ type conversion struct {
 
 // run does what is left of the job.
 func (c *conversion) run(ctx context.Context) (err error) {
+	g := c.jobs.group
+	if err := g.Node().Frozen(func(v meta.View) (err error) { c.rules, err = aging.Load(v, g.Map()); return err }); err != nil {
+		return err
+	}
 	job := c.now()
 	if !job.Counted {
 		if job.Total, err = c.count(ctx); err != nil {
@@ -59,7 +65,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 		return err
 	}
 	if job.Layout != 0 {
-		if err := c.file(ctx, job.Ino, job.Layout); err != nil {
+		if err := c.file(ctx, member{ino: job.Ino, layout: job.Layout}); err != nil {
 			return err
 		}
 	}
@@ -158,10 +164,11 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	if err != nil {
 		return nil, nil, err
 	}
+	var folder dfs.Ino // its files follow it
 	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
 		if err == nil && dir {
-			if awaiting[ino] && !c.isSkipped(ino) {
+			if folder = ino; awaiting[ino] && !c.isSkipped(ino) {
 				folders = append(folders, ino)
 			}
 			return c.checkFolder(v, &attr)
@@ -169,9 +176,14 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 		if err != nil || c.isSkipped(ino) {
 			return err
 		}
+		m := member{ino, attr.Layout, folder}
+		aged, err := agedLayouts(c.calendar(), v, c.rules, m)
+		if err != nil {
+			return err
+		}
 		return v.EachExtentOf(ino, func(e dfs.Extent) error {
-			if n := len(found); e.Chunk.Layout() != attr.Layout && (n == 0 || found[n-1].ino != ino) {
-				found = append(found, member{ino, attr.Layout})
+			if n := len(found); e.Chunk.Layout() != attr.Layout && !slices.Contains(aged, e.Chunk.Layout()) && (n == 0 || found[n-1].ino != ino) {
+				found = append(found, m)
 			}
 			return ctx.Err()
 		})
@@ -190,7 +202,8 @@ func (c *conversion) checkFolder(v meta.View, dir *dfs.Attr) error {
 	}
 	above, err := v.Lookup(dfs.Cred{Checked: true}, dir.Ino, "..")
 	if err == nil && above.Layout != dir.Layout {
-		c.skip(dir.Ino, fmt.Errorf("this folder has inherited %v, and its parent has %v now: run 'dfs policy set --recursive' on the parent, or 'dfs policy set' on the folder to keep its policy", dir.Layout, above.Layout))
+		names := c.jobs.group.Map().Classes()
+		c.skip(dir.Ino, fmt.Errorf("this folder has inherited %v, and its parent has %v now: run 'dfs policy set --recursive' on the parent, or 'dfs policy set' on the folder to keep its policy", names.Policy(dir.Layout), names.Policy(above.Layout)))
 	}
 	return err
 }
@@ -294,13 +307,13 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 	over := maps.Clone(c.over)
 	places := []meta.Place{{Ino: c.job.Ino}}
 	c.mu.Unlock()
-	read := func(fn func(v meta.View) error) error { return fn(v) }
+	read := readingOf(v)
 	if job := c.now(); job.Layout != 0 {
-		layout, k, err := c.target(ctx, read, member{job.Ino, job.Layout})
+		layout, k, err := c.target(ctx, read, member{ino: job.Ino, layout: job.Layout})
 		if err != nil || k.as || over[job.Ino] {
 			return nil, err
 		}
-		return []member{{job.Ino, layout}}, nil
+		return []member{{ino: job.Ino, layout: layout}}, nil
 	}
 	linked := map[dfs.Ino]dfs.Layout{} // files with several names that are as one of their folders says
 	for ctx.Err() == nil {
@@ -371,7 +384,7 @@ func (c *conversion) convert(ctx context.Context, files []member) error {
 		delete(names, f.ino)
 		g.Go(func() (err error) {
 			for i := 0; i < len(list) && err == nil; i++ {
-				err = c.file(ctx, f.ino, list[i].layout)
+				err = c.file(ctx, list[i])
 			}
 			return err
 		})
@@ -380,11 +393,12 @@ func (c *conversion) convert(ctx context.Context, files []member) error {
 }
 
 // file converts a file. After some attempts that fail, it counts the file as skipped.
-func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) error {
+func (c *conversion) file(ctx context.Context, m member) error {
+	ino := m.ino
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	layout, k, err := c.target(ctx, c.jobs.group.Node().LocalRead, member{ino, layout})
+	layout, k, err := c.target(ctx, c.jobs.group.Node().LocalRead, m)
 	if err != nil {
 		return err
 	}
@@ -399,7 +413,12 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 	}
 	var moved dfs.Moved
 	err = c.attempt(ctx, func(ctx context.Context) (err error) {
-		if moved, err = c.mover.Convert(ctx, ino, layout, c.moved); errors.Is(err, dfs.ESTALE) { // removed meanwhile
+		if k.aged != nil {
+			err = c.convertAround(ctx, ino, layout, k.aged)
+		} else {
+			moved, err = c.mover.Convert(ctx, ino, layout, c.moved)
+		}
+		if errors.Is(err, dfs.ESTALE) { // removed meanwhile
 			return nil
 		}
 		return err

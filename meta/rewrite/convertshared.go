@@ -63,7 +63,7 @@ func sharesOutside(rows []meta.ExtentRow, files map[dfs.Ino]sharer) bool {
 // addOutside adds the other files with bytes in some chunks that their own conversion would move. No row leads from a file
 // to its folder, so it reads all names.
 func addOutside(ctx context.Context, v meta.View, chunks []dfs.ChunkID, files map[dfs.Ino]sharer) error {
-	read := func(fn func(meta.View) error) error { return fn(v) }
+	read := readingOf(v)
 	for places := []meta.Place{{Ino: dfs.RootIno}}; ctx.Err() == nil; {
 		p, err := nextPart(read, places)
 		if err != nil || p == nil {
@@ -106,8 +106,12 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer
 		found, err := c.misplaced(ctx, v)
 		for i := 0; i < len(found) && err == nil; i++ {
 			m, shares := found[i], false
+			var aged []dfs.Layout
+			if aged, err = agedLayouts(c.calendar(), v, c.rules, m); err != nil {
+				break
+			}
 			err = v.EachExtentOf(m.ino, func(e dfs.Extent) error {
-				if e.Chunk.Layout() == m.layout {
+				if e.Chunk.Layout() == m.layout || slices.Contains(aged, e.Chunk.Layout()) {
 					return nil
 				}
 				shared, err := known.has(v, e.Chunk)

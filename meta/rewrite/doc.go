@@ -1,5 +1,5 @@
 // Package rewrite gives the bytes of files other places, while programs use them. Jobs converts files to the policy of their
-// folder, and Defrag joins the small pieces that Scatter has noted. A Mover moves the bytes for both.
+// folder, Aging moves old files to another one, and Defrag joins the small pieces that Scatter has noted. A Mover moves the bytes.
 //
 // Lock order:
 //

@@ -25,6 +25,8 @@ type Mover interface {
 	Gather(ctx context.Context, list []dfs.FileExtent) error
 	// Rewrite is Gather for runs of extents that follow each other in a file. Each run becomes one extent.
 	Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error
+	// RewriteAs is Rewrite into another layout. The policies of the files stay.
+	RewriteAs(ctx context.Context, runs [][]dfs.FileExtent, layout dfs.Layout) error
 	// CopyBytes writes bytes one after the other into a file without a name, which exists while use runs.
 	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
 	// CopyBytesAs is CopyBytes with another layout for the copies.
@@ -48,6 +50,8 @@ var errJobChanged = errors.New("the job was changed meanwhile")
 
 // Jobs is the job that the leader runs. Jobs run one after the other.
 type Jobs struct {
+	Aging *Aging // runs while no job does
+
 	term  *duty.Term
 	group *group.Group
 	open  OpenMover
@@ -135,6 +139,13 @@ func (j *Jobs) runJob(job *meta.Job) error {
 		j.troubled(job.ID, err)
 	}
 	return err
+}
+
+// works reports whether a job runs, and gets on.
+func (j *Jobs) works() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.id != 0 && (j.of != j.id || j.trouble == "")
 }
 
 // troubled notes why a job waits.

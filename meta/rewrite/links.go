@@ -11,7 +11,7 @@ import (
 
 // target returns the layout that a file gets in a folder, and how it is stored by that measure.
 func (c *conversion) target(ctx context.Context, read reading, m member) (dfs.Layout, storage, error) {
-	k, err := storageOf(read, m.ino, m.layout)
+	k, err := c.storageOf(read, m, m.layout)
 	if err != nil || k.links < 2 || m.layout.Parity() >= k.layout.Parity() {
 		return m.layout, k, err
 	}
@@ -22,7 +22,7 @@ func (c *conversion) target(ctx context.Context, read reading, m member) (dfs.La
 		c.relinked.Store(true)
 	}
 	if err == nil && l.Parity() > m.layout.Parity() {
-		k, err = storageOf(read, m.ino, l)
+		k, err = c.storageOf(read, m, l)
 		return l, k, err
 	}
 	return m.layout, k, err

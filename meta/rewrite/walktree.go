@@ -12,6 +12,7 @@ import (
 type member struct {
 	ino    dfs.Ino
 	layout dfs.Layout
+	folder dfs.Ino // 0: unknown
 }
 
 // part is some entries of one folder, as a step of a walk through a tree.
@@ -23,6 +24,10 @@ type part struct {
 
 // reading calls fn with a View, of the present state or of a frozen one: see replica.Node.
 type reading func(fn func(v meta.View) error) error
+
+func readingOf(v meta.View) reading {
+	return func(fn func(meta.View) error) error { return fn(v) }
+}
 
 // firstPage is how many entries nextPart reads first.
 const firstPage = 4
@@ -51,7 +56,7 @@ func nextPart(read reading, places []meta.Place) (*part, error) {
 				at.Cookie = e.Cookie
 				switch e.Type {
 				case dfs.TypeFile:
-					p.files = append(p.files, member{e.Ino, attr.Layout})
+					p.files = append(p.files, member{e.Ino, attr.Layout, attr.Ino})
 				case dfs.TypeDir:
 					p.rest = append(p.rest, meta.Place{Ino: e.Ino})
 					return nil
@@ -72,14 +77,15 @@ func nextPart(read reading, places []meta.Place) (*part, error) {
 
 // storage compares how a file is stored with a layout.
 type storage struct {
-	other  uint64     // bytes in other layouts
-	as     bool       // there are none, and new bytes get the layout
-	links  uint32     // names of the file
-	layout dfs.Layout // of its new bytes
+	other  uint64       // bytes in other layouts
+	as     bool         // there are none, and new bytes get the layout
+	links  uint32       // names of the file
+	layout dfs.Layout   // of its new bytes
+	aged   []dfs.Layout // nil if it has no bytes in these
 }
 
-// storageOf compares how a file is stored with a layout.
-func storageOf(read reading, ino dfs.Ino, layout dfs.Layout) (k storage, err error) {
+// storageOf compares how a file is stored with a layout. Bytes in the aged layouts are in place too.
+func storageOf(read reading, ino dfs.Ino, layout dfs.Layout, aged ...dfs.Layout) (k storage, err error) {
 	for off, more := uint64(0), true; more; {
 		err := read(func(v meta.View) error {
 			attr, err := v.GetAttr(ino)
@@ -91,7 +97,9 @@ func storageOf(read reading, ino dfs.Ino, layout dfs.Layout) (k storage, err err
 			list, more, err = v.Extents(ino, off, extentsLook)
 			for _, e := range list {
 				off = e.End()
-				if e.Chunk.Layout() != layout {
+				if l := e.Chunk.Layout(); l != layout && slices.Contains(aged, l) {
+					k.aged = aged
+				} else if l != layout {
 					k.other += uint64(e.Len)
 				}
 			}

@@ -160,7 +160,7 @@ func EncodeServer(b []byte, s *dfs.Server) []byte {
 	if ServerLevel(s) == 1 {
 		return b
 	}
-	var flags byte
+	flags := byte(s.Class) << serverClassShift
 	if s.Leaving {
 		flags |= serverLeaving
 	}
@@ -182,11 +182,15 @@ const (
 	serverLeaving = 1 << iota
 	serverWeighted
 	serverSize // the size that it reported follows
+
+	serverClassShift = 4 // the class is in the upper half
 )
 
 // ServerLevel returns the level that a server's row needs.
 func ServerLevel(s *dfs.Server) uint32 {
 	switch {
+	case s.Class != 0:
+		return 13
 	case s.Told != 0:
 		return 4
 	case s.Leaving || s.Weighted || s.Until != 0:
@@ -204,7 +208,7 @@ func DecodeServer(id dfs.NodeID, b []byte) (dfs.Server, error) {
 	}
 	if len(d.Left) > 0 {
 		flags := d.Byte()
-		if flags&^(serverLeaving|serverWeighted|serverSize) != 0 {
+		if s.Class = dfs.Class(flags >> serverClassShift); flags%(1<<serverClassShift)&^(serverLeaving|serverWeighted|serverSize) != 0 {
 			d.Fail(fmt.Errorf("unknown flags %#x", flags))
 		}
 		s.Leaving, s.Weighted, s.Until = flags&serverLeaving != 0, flags&serverWeighted != 0, d.Varint()

@@ -53,6 +53,8 @@ func (a audited) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (
 		what += fmt.Sprint(" for ", time.Duration(req.ForNanos))
 	case req.Change == adminpb.SetServerRequest_REPLACE:
 		what += " by " + req.Successor
+	case req.Change == adminpb.SetServerRequest_CLASS:
+		what += " " + req.Class
 	case req.Force:
 		what += " by force"
 	}

@@ -84,13 +84,25 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 		return nil, s.notReady()
 	}
 	server.Weight = max(server.Weight, 1) // a server without weight would get no data
-	server.State = dfs.ServerUp
+	server.State, server.Class = dfs.ServerUp, 0
+	if m := s.mapNow(); req.GetClass() != "" && m.Server(server.ID) == nil {
+		err := mayJoin(m.Servers, &server)
+		if err == nil {
+			server.Class, err = l.keeper.ClassFor(ctx, *req.Class)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	epoch, err := l.keeper.ChangeServer(func(servers []dfs.Server) ([]dfs.Server, error) {
 		if err := mayJoin(servers, &server); err != nil {
 			return nil, err
 		}
 		for i := range servers {
 			if have := &servers[i]; have.ID == server.ID {
+				if server.Class = have.Class; have.Class != 0 && req.Class == nil {
+					return nil, status.Errorf(codes.FailedPrecondition, "chunk server %s has a class, which its version does not know: upgrade it", have.Name)
+				}
 				l.keeper.Restarted(server.ID)
 				if have.State == dfs.ServerDrain || have.Leaving {
 					server.State = dfs.ServerDrain

@@ -40,16 +40,17 @@ func (s *Server) Disks(ctx context.Context, _ *adminpb.DisksRequest) (*adminpb.D
 }
 
 func (s *Server) disksOf(ctx context.Context, server *dfs.Server) (disks []*adminpb.Disk) {
+	class := s.mapNow().Classes().Name(server.Class)
 	var r *chunkpb.DisksReply
 	conn, err := s.pool.ConnTo(server.Addr, server.ID)
 	if err == nil {
 		r, err = chunkpb.NewChunkClient(conn).Disks(ctx, &chunkpb.DisksRequest{Cluster: s.cluster.Load()}, grpc.WaitForReady(false))
 	}
 	if err != nil {
-		return []*adminpb.Disk{{Server: server.Name, State: "unknown"}}
+		return []*adminpb.Disk{{Server: server.Name, State: "unknown", Class: class}}
 	}
 	for _, d := range r.Disks {
-		disks = append(disks, &adminpb.Disk{Server: server.Name, Dir: d.Dir, State: d.State, TotalBytes: d.TotalBytes, FreeBytes: d.FreeBytes})
+		disks = append(disks, &adminpb.Disk{Server: server.Name, Dir: d.Dir, State: d.State, TotalBytes: d.TotalBytes, FreeBytes: d.FreeBytes, Class: class, Encrypted: d.Encrypted})
 	}
 	return disks
 }

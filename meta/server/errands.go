@@ -8,6 +8,7 @@ import (
 	"dfs/meta/errand"
 	"dfs/meta/query"
 	"dfs/meta/quota"
+	"dfs/meta/rewrite"
 	"dfs/proto/metapb"
 )
 
@@ -19,6 +20,7 @@ type errands struct {
 	check.Trees
 	quota.Counter
 	errand.Progress
+	rewrite.Ager
 }
 
 func newErrands(s *Server) errands {
@@ -26,6 +28,7 @@ func newErrands(s *Server) errands {
 	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every, Pause: s.cfg.DropWait}
 	return errands{
 		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Progress: errand.Progress{Group: s.group},
+		Ager:    rewrite.Ager{Group: s.group, Open: s.openMover},
 		Trees:   check.Trees{Group: s.group, Scan: errand.NewScan[*metapb.TreeRowsReply](s.ctx, s.wg.Go)},
 		Counter: quota.Counter{Group: s.group, Scan: errand.NewScan[query.Count](s.ctx, s.wg.Go)},
 	}

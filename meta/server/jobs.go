@@ -40,7 +40,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m, l.keeper.Waits()), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs(), l.history.Restores())}
+	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m, l.keeper.Waits()), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs(), l.jobs.Aging.Jobs(), l.history.Restores())}
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
@@ -218,6 +218,7 @@ var builtin = map[string]string{
 	"drain":     "dfs servers resume NAME ends it; dfs config set repair-rate bounds its speed",
 	"reclaim":   "it frees more space than it takes; dfs config set repair-rate bounds its speed",
 	"defrag":    "dfs config set defrag-rate bounds its speed, and 0 turns it off",
+	"aging":     "dfs config set aging-rate bounds its speed, and 0 pauses it",
 	"check":     "interrupt the dfs check that runs",
 	"scrub":     "dfs config set scrub-rate and scrub-every set its speed and how often it runs",
 }

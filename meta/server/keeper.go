@@ -21,6 +21,10 @@ func newKeeper(l *leadership) *repair.Keeper {
 		DropWait: s.cfg.DropWait, ReclaimEvery: s.cfg.ReclaimEvery, UnevenAfter: s.cfg.UnevenAfter, RepairAfter: s.cfg.RepairAfter, Now: s.cfg.Now,
 		Silent: &l.silent, Gossip: s.gossipNode, KeepsUnknown: s.keepsUnknown, CopyNeeds: l.copies.Needs, Unreplayed: l.unreplayed,
 		SpaceIsShort: func() bool { return l.history.SpaceIsShort() }, Hurries: func() bool { return l.history.Hurries() },
+		WithoutClasses: func(ctx context.Context) (string, error) {
+			err := l.leases.Ready(ctx)
+			return l.duties.MountsText(l.leases.Without(metapb.Feature_FEATURE_CLASSES)), err
+		},
 		Keep: func(ctx context.Context, op meta.Op) error {
 			_, err := l.duties.Keep(ctx, op)
 			return err

@@ -122,7 +122,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.Go(func() { endIfShutOut(s, superseded.Watch(ctx, s.group)) })
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
-		l.defrag.Run, l.jobs.Run, l.leases.WatchPauses,
+		l.defrag.Run, l.jobs.Run, l.jobs.Aging.Run, l.leases.WatchPauses,
 	} {
 		l.Go(run)
 	}

@@ -614,9 +614,12 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 	if err != nil {
 		return nil, err
 	}
-	total, free := s.capacity()
+	if own := layout(req.Layout); own != 0 && own.Class() != l.Class() {
+		l = own
+	}
+	total, free := s.capacity(l.Class())
 	if leader := s.leading.Load(); leader != nil { // what other programs take of the disks is no part of this file system
-		total = min(total, free+leader.keeper.State().Usage.Stored)
+		total = min(total, free+leader.keeper.State().Usage.ByClass[l.Class()])
 	}
 	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}
 	quota.Show(out, quotas, s.now())

@@ -95,8 +95,8 @@ func (s *Server) keepIdentity(id masterdir.Identity) error {
 	return masterdir.WriteIdentity(s.cfg.FS, s.cfg.Dir, id)
 }
 
-// capacity returns the raw bytes that the servers of the cluster have for data, as gossip reports them.
-func (s *Server) capacity() (total, free uint64) {
+// capacity returns the raw bytes that the servers of a class have for data, as gossip reports them.
+func (s *Server) capacity(c dfs.Class) (total, free uint64) {
 	g := s.gossipNode()
 	if g == nil {
 		return 0, 0
@@ -104,7 +104,7 @@ func (s *Server) capacity() (total, free uint64) {
 	m := s.mapNow()
 	for _, member := range g.Members() {
 		server := m.Server(member.ID)
-		if server == nil || server.State == dfs.ServerGone {
+		if server == nil || server.State == dfs.ServerGone || server.Class != c {
 			continue
 		}
 		total += member.Room()

@@ -12,7 +12,7 @@ import (
 // leadObjects makes a term's part of S3.
 func leadObjects(l *leadership) *objects.Leader {
 	return objects.Lead(l.duties, objects.Config{
-		Quotas: l.quotas, Certs: l.certs, Open: l.opened, Commit: commit, Cred: l.s.credOf, Stepping: l.stepper.busy, AwaitSteps: l.stepper.await,
+		Quotas: l.quotas, Certs: l.certs, Open: l.opened, Commit: commit, Cred: l.s.credOf, Stepping: l.stepper.busy, AwaitSteps: l.stepper.await, Age: l.jobs.Aging.Offer,
 		Exclude: func(ctx context.Context, commands []meta.Command) (func(), error) {
 			_, done, err := l.exclude(ctx, 0, commands, nil) // also the gateway's own leases: its cache does not see these changes
 			return done, err

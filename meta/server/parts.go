@@ -9,6 +9,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/area"
 	"dfs/meta/certs"
+	"dfs/meta/classes"
 	"dfs/meta/duty"
 	"dfs/meta/history"
 	"dfs/meta/mirrors"
@@ -39,12 +40,13 @@ func (l *leadership) addParts() {
 	})
 	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})
 	defrag := rewrite.DefragConfig{
-		Scatter: &s.scatter, RestAfter: s.cfg.RestAfter, Yields: func() bool { return l.keeper.State().Bytes > 0 || l.history.SpaceIsShort() },
+		Scatter: &s.scatter, RestAfter: s.cfg.RestAfter, Yields: func() bool { return l.keeper.State().Bytes > 0 || l.history.RootIsShort() },
 	}
 	if s.cfg.Mover != nil {
 		defrag.Open = s.openMover
 	}
 	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.duties, s.openMover, l.change, history.IsRestoring)
+	l.jobs.Aging = rewrite.NewAging(l.jobs, rewrite.AgingConfig{Chunks: l.keeper, Space: s.capacity, Moving: l.copies.Moving})
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },
@@ -55,6 +57,16 @@ func (l *leadership) addParts() {
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, EndSession: l.closeSession})
 	l.areas.Refuse = l.mirrors.RefuseBorder
+}
+
+func classesService(s *Server) *classes.Service {
+	return &classes.Service{Leader: func(ctx context.Context) (classes.Leader, error) {
+		l, err := s.serving(ctx)
+		if err != nil {
+			return classes.Leader{}, err
+		}
+		return classes.Leader{Term: l.duties, Chunks: l.keeper, Aging: l.jobs.Aging}, nil
+	}}
 }
 
 // force is change whatever the quotas say.

@@ -9,6 +9,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/health"
 	"dfs/meta"
+	"dfs/meta/classes"
 	"dfs/meta/repair"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -100,6 +101,8 @@ func (d *diagnosis) say(code, severity, next, format string, args ...any) {
 	d.Reasons = append(d.Reasons, &adminpb.HealthReason{Code: code, Severity: severity, Message: fmt.Sprintf(format, args...), Next: next})
 }
 
+func (d *diagnosis) policy(l dfs.Layout) string { return dfs.Classes(d.Classes).Policy(l) }
+
 // healthOf is as bad as the worst reason.
 func healthOf(reasons []*adminpb.HealthReason) string {
 	state := healthOK
@@ -133,6 +136,12 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	}
 	for _, r := range l.mirrors.Reasons() {
 		d.say(r.Code, health.Find(r.Code).Severity, r.Next, "%s", r.Message)
+	}
+	for _, class := range classes.NearlyFull(d.StatusReply) {
+		d.say("CLASS_NEARLY_FULL", warning, "delete files, add servers or disks to it, or move files to another class with 'dfs policy age'", "%s, and its writes never go to another class", class)
+	}
+	if why := l.jobs.Aging.Trouble(); why != "" {
+		d.say("AGING_STUCK", note, "mend that; the leader tries again by itself", "old files cannot be moved: %s", why)
 	}
 	if l.history.Shortened() {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short, or was within the last hour: in a shortage, scheduled snapshots and trash go early, and the schedule pauses")
@@ -225,10 +234,10 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 			continue
 		}
 		if g.Unwritable > 0 {
-			d.say("PG_UNWRITABLE", critical, next, "%d of %d placement groups of %s have too few servers for writes", g.Unwritable, g.Total, dfs.Layout(g.Layout))
+			d.say("PG_UNWRITABLE", critical, next, "%d of %d placement groups of %s have too few servers for writes", g.Unwritable, g.Total, d.policy(dfs.Layout(g.Layout)))
 		}
 		if g.Degraded > 0 {
-			d.say("PG_DEGRADED", warning, next, "%d of %d placement groups of %s have fewer servers than they should", g.Degraded, g.Total, dfs.Layout(g.Layout))
+			d.say("PG_DEGRADED", warning, next, "%d of %d placement groups of %s have fewer servers than they should", g.Degraded, g.Total, d.policy(dfs.Layout(g.Layout)))
 		}
 	}
 }
@@ -428,8 +437,8 @@ func (d *diagnosis) policies(snap *overview) {
 	for _, l := range snap.layouts {
 		if snap.unused[l] {
 			d.say("POLICY_UNSATISFIED", note, "nothing, unless writes wait in an older folder: then add chunk servers, or give it another policy",
-				"the cluster has too few chunk servers for %s, which was in use earlier", l)
-		} else if err := placement.Holds(snap.m.Servers, l); err != nil {
+				"the cluster has too few chunk servers for %s, which was in use earlier", d.policy(l))
+		} else if err := placement.HoldsIn(d.Classes, snap.m.Servers, l); err != nil {
 			d.say("POLICY_UNSATISFIED", warning, "add chunk servers", "%v", err)
 		}
 	}
@@ -445,14 +454,14 @@ const (
 	slowAlone  = 2 * time.Second // counts even if all are so slow, as on one sick storage array
 )
 
-// slower reports whether a server is slow, and what is usual for the rest.
+// slower reports whether a server is slow, and what is usual for the rest of its class.
 func slower(all []*adminpb.Server, x *adminpb.Server) (usual time.Duration, slow bool) {
 	if time.Duration(x.SyncNanos) < slowSync {
 		return 0, false // most servers end here, so a status does not compare each with all
 	}
 	var others []int64
 	for _, o := range all {
-		if o != x && o.Alive && o.SyncNanos > 0 {
+		if o != x && o.Class == x.Class && o.Alive && o.SyncNanos > 0 {
 			others = append(others, o.SyncNanos)
 		}
 	}

@@ -279,6 +279,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterObjectsServer(s.certs.Announcing(s.grpc), objectsService(s))
 	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
 	mirrorpb.RegisterMirrorsServer(s.grpc, mirrorsService(s))
+	adminpb.RegisterClassesServer(s.certs.Announcing(s.grpc), classesService(s))
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)

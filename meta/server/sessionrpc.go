@@ -15,6 +15,7 @@ import (
 	"dfs/meta/area"
 	"dfs/meta/group"
 	"dfs/meta/lease"
+	"dfs/meta/repair"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -43,6 +44,9 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	}
 	if l.rules()&meta.RuleAreaHistory != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has folders with a history of their own, which this version of the client does not know: update dfs-mount")
+	}
+	if req.Understands&uint32(metapb.Feature_FEATURE_CLASSES) == 0 && repair.UsesClasses(s.mapNow()) {
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has policies with classes of disks, which this version of the client does not know: update dfs-mount")
 	}
 	rights, done, err := rightsToOpen(ctx, l, req)
 	if err != nil {

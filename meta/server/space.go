@@ -14,16 +14,18 @@ func addSpace(out *adminpb.StatusReply, snap *overview, u repair.Usage) {
 	// A new leader does not know which holes were punched, and counts too much until its first look for dead bytes.
 	stored := min(u.Stored, out.UsedBytes)
 	out.Space = &adminpb.Space{
-		StoredBytes: stored, OtherBytes: out.UsedBytes - stored, WritableBytes: usable(out.FreeBytes, snap.layout),
+		StoredBytes: stored, OtherBytes: out.UsedBytes - stored,
 		FileBytes: snap.counters.Bytes, HistoryBytes: u.Live - min(snap.counters.Bytes, u.Live),
 	}
-	up := 0
+	up, free := 0, out.FreeBytes
 	for _, s := range out.Servers {
-		if s.Alive && s.State != dfs.ServerDown.String() {
+		if own := dfs.Class(s.Class) == snap.layout.Class(); own && s.Alive && s.State != dfs.ServerDown.String() {
 			up++
+		} else if s.Alive && s.State == dfs.ServerUp.String() {
+			free -= s.FreeBytes
 		}
 	}
-	if up < snap.layout.MinWrite() {
-		out.Space.WritableBytes = 0
+	if up >= snap.layout.MinWrite() {
+		out.Space.WritableBytes = usable(free, snap.layout)
 	}
 }

@@ -75,12 +75,16 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	out := &adminpb.StatusReply{
 		Cluster: uint64(snap.m.Cluster), Leader: s.cfg.Name, Term: l.term, Commit: commit, Epoch: uint64(snap.m.Epoch), Version: s.cfg.Version,
 		Inodes: snap.counters.Inodes, Chunks: snap.counters.Chunks, Orphans: snap.counters.Orphans, Quorum: true,
-		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(), Copies: l.mirrors.Ages(),
+		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(), Copies: l.mirrors.Ages(), Classes: snap.m.Classes(),
 	}
 	members := s.members()
 	s.addMasters(out, &snap, peers, members)
 	groups := l.keeper.Census(snap.m)
 	addServers(out, &snap, members, groups.ByServer)
+	stored := l.keeper.StoredBytes()
+	for _, x := range out.Servers {
+		x.StoredBytes = stored[dfs.NodeID(x.Id)]
+	}
 	addSpace(out, &snap, l.keeper.State().Usage)
 	out.Groups = slices.Clone(groups.ByLayout)
 	l.addSessions(out, &snap)
@@ -140,7 +144,7 @@ func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID
 		x := &adminpb.Server{
 			Id: uint64(s.ID), Name: s.Name, Addr: s.Addr, Host: s.Host, Zone: s.Zone, Weight: s.Weight, State: s.State.String(), Alive: m.Alive,
 			TotalBytes: m.Room(), FreeBytes: m.Free, UsedBytes: m.Room() - min(m.Free, m.Room()), Groups: groups[s.ID], Version: m.Version,
-			Weighted: s.Weighted, Told: s.Told, Until: s.Until, SyncNanos: int64(m.Sync),
+			Weighted: s.Weighted, Told: s.Told, Until: s.Until, SyncNanos: int64(m.Sync), Class: uint32(s.Class),
 			DiskHung: m.Trouble&gossip.DiskHung != 0, DiskUnreadable: m.Trouble&gossip.DiskUnreadable != 0,
 		}
 		out.Servers = append(out.Servers, x)

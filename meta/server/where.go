@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/rewrite"
 	"dfs/proto/adminpb"
 )
 
@@ -21,6 +22,9 @@ func (s *Server) Where(ctx context.Context, req *adminpb.WhereRequest) (*adminpb
 		out, err = where(v, s.group.MapOf, req)
 		return err
 	})
+	if err == nil && req.Folder != 0 {
+		out.Aged, err = rewrite.AgedLayouts(s.group, dfs.Ino(req.Folder), dfs.Ino(out.Ino))
+	}
 	if err == nil {
 		return out, nil
 	}
@@ -43,7 +47,7 @@ func where(v meta.View, mapOf func(meta.View) (*dfs.ClusterMap, error), req *adm
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.WhereReply{Ino: uint64(attr.Ino), Mode: attr.Mode, Size: attr.Size, Layout: uint32(attr.Layout), Epoch: uint64(m.Epoch)}
+	out := &adminpb.WhereReply{Ino: uint64(attr.Ino), Mode: attr.Mode, Size: attr.Size, Layout: uint32(attr.Layout), Epoch: uint64(m.Epoch), Classes: m.Classes()}
 	if !attr.IsFile() {
 		return out, nil
 	}

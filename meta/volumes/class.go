@@ -19,11 +19,11 @@ func isOff(text string) bool {
 	return word == "" || word == "none" || word == "never" || err == nil && !on
 }
 
-func parsePolicy(text string) (dfs.Layout, error) {
+func parsePolicy(text string, m *dfs.ClusterMap) (dfs.Layout, error) {
 	if strings.TrimSpace(text) == "" {
 		return 0, nil
 	}
-	layout, err := dfs.ParseLayout(text)
+	layout, err := m.Classes().ParsePolicy(text)
 	if err != nil {
 		return 0, invalid("policy: %.300s", err)
 	}

@@ -28,7 +28,7 @@ func checkName(what, name string) error {
 
 // wanted returns the volume that a request asks for.
 func (l *Leader) wanted(folder dfs.Ino, req *volumepb.CreateVolumeRequest) (meta.Volume, error) {
-	layout, policyErr := parsePolicy(req.Policy)
+	layout, policyErr := parsePolicy(req.Policy, l.group.Map())
 	trash, trashErr := parseTrash(req.Trash)
 	schedule, scheduleErr := parseSchedule(req.Schedule, l.group.Map())
 	err := cmp.Or(checkName("volume", req.Name), policyErr, trashErr, scheduleErr)
@@ -151,7 +151,7 @@ const fullBelow = 16 << 20
 
 // prepare refuses a volume that the cluster cannot hold, and gives its policy homes.
 func (l *Leader) prepare(ctx context.Context, x *meta.Volume, from source) error {
-	total, free := l.cfg.Space()
+	total, free := l.cfg.Space(x.Layout.Class())
 	switch {
 	case x.Max.Bytes > 0 && x.Max.Bytes < from.needs.Bytes:
 		return status.Errorf(codes.OutOfRange, "the source has a size of %d bytes: ask for at least as many", from.needs.Bytes)
@@ -166,7 +166,7 @@ func (l *Leader) prepare(ctx context.Context, x *meta.Volume, from source) error
 	}
 	refused, err := l.cfg.Chunks.PrepareLayout(ctx, x.Layout, false)
 	if err == nil && refused != dfs.OK {
-		return invalid("policy: the chunk servers of this cluster cannot hold %v: see 'dfs policy test %v'", x.Layout, x.Layout)
+		return invalid("policy: the chunk servers of this cluster cannot hold %[1]s: see 'dfs policy test %[1]s'", l.group.Map().Classes().Policy(x.Layout))
 	}
 	return err
 }
@@ -195,22 +195,22 @@ func (l *Leader) expandVolume(ctx context.Context, req *volumepb.ExpandVolumeReq
 }
 
 func (l *Leader) capacity(ctx context.Context, req *volumepb.CapacityRequest) (*volumepb.CapacityReply, error) {
-	layout, err := parsePolicy(req.Policy)
+	layout, err := parsePolicy(req.Policy, l.group.Map())
 	if err != nil || l.term.Full() {
 		return &volumepb.CapacityReply{}, err
 	}
-	_, free := l.cfg.Space()
-	var room metapb.StatFSReply
+	var above []*meta.Quota
 	err = l.group.Read(ctx, func(v meta.View) error {
 		folder, err := v.GetAttr(max(folderOf(ctx), dfs.RootIno))
 		if err != nil {
 			return err
 		}
 		layout = cmp.Or(layout, folder.Layout, dfs.DefaultLayout)
-		room.FreeBytes = free / uint64(layout.Width()) * uint64(layout.Data())
-		above, err := v.QuotasOf(folder.Account())
-		quota.Show(&room, above, l.group.Now())
+		above, err = v.QuotasOf(folder.Account())
 		return err
 	})
+	_, free := l.cfg.Space(layout.Class())
+	room := &metapb.StatFSReply{FreeBytes: free / uint64(max(layout.Width(), 1)) * uint64(layout.Data())}
+	quota.Show(room, above, l.group.Now())
 	return &volumepb.CapacityReply{Bytes: room.FreeBytes}, duty.RefusedFor(err)
 }

@@ -36,7 +36,7 @@ type Config struct {
 	Trees   *trees.Jobs
 	Chunks  *repair.Keeper
 
-	Space      func() (total, free uint64)                // of the chunk servers, raw
+	Space      func(dfs.Class) (total, free uint64)       // of the chunk servers, raw
 	SessionsOf func(admission uint64) []dfs.SessionID     // that were opened under an admission
 	EndSession func(context.Context, dfs.SessionID) error // commits what a session has synced, and ends it
 }

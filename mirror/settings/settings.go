@@ -1,4 +1,4 @@
-// Package settings gives a restored or promoted tree the quotas, rules of history and buckets that it had at its source.
+// Package settings gives a restored or promoted tree the quotas, rules of history and aging, and buckets that it had at its source.
 package settings
 
 import (
@@ -69,7 +69,7 @@ func BlockPublic(encoded []byte) (_ []byte, names []string) {
 	return encoded, names
 }
 
-// Lift removes settings, but for the schedule of top and the quotas of users. A former source must take what its successor has
+// Lift removes settings, but for the schedule of top, aging and the quotas of users. A former source must take what its successor has
 // allowed, and must not publish it by a bucket that is gone there.
 func Lift(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
 	refused, failure := change(ctx, admin, fs, top, encoded, true)
@@ -112,6 +112,12 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 	for _, h := range s.HistoryLimits {
 		set("the limit of history", h.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
 			_, err := adminpb.NewAdminClient(conn).LimitHistory(ctx, &adminpb.LimitHistoryRequest{Target: &adminpb.Target{Folder: folder}, Bytes: unless(lift, h.Bytes)})
+			return err
+		})
+	}
+	for _, x := range unless(lift, s.Aging) { // each cluster stores the bytes in its own way
+		set("the aging rule", x.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			_, err := adminpb.NewClassesClient(conn).SetAging(ctx, &adminpb.SetAgingRequest{Folder: folder, Policy: x.Policy, AfterSeconds: x.AfterSeconds})
 			return err
 		})
 	}

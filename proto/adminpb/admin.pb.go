@@ -82,6 +82,7 @@ const (
 	SetServerRequest_MAINTENANCE SetServerRequest_Change = 4 // it is down on purpose for for_nanos; 0: end the maintenance
 	SetServerRequest_WEIGHT      SetServerRequest_Change = 5 // weight becomes its share of the data; 0: the size of its disks
 	SetServerRequest_REPLACE     SetServerRequest_Change = 6 // its data moves to other servers, and successor gets its weight
+	SetServerRequest_CLASS       SetServerRequest_Change = 7 // it joins another class, and its data moves to the rest of the old one
 )
 
 // Enum value maps for SetServerRequest_Change.
@@ -94,6 +95,7 @@ var (
 		4: "MAINTENANCE",
 		5: "WEIGHT",
 		6: "REPLACE",
+		7: "CLASS",
 	}
 	SetServerRequest_Change_value = map[string]int32{
 		"NONE":        0,
@@ -103,6 +105,7 @@ var (
 		"MAINTENANCE": 4,
 		"WEIGHT":      5,
 		"REPLACE":     6,
+		"CLASS":       7,
 	}
 )
 
@@ -636,6 +639,8 @@ type Disk struct {
 	State         string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"` // ok, full, read-only, hung, unreadable, unknown
 	TotalBytes    uint64                 `protobuf:"varint,4,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	FreeBytes     uint64                 `protobuf:"varint,5,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // above the reserve
+	Class         string                 `protobuf:"bytes,6,opt,name=class,proto3" json:"class,omitempty"`
+	Encrypted     *bool                  `protobuf:"varint,7,opt,name=encrypted,proto3,oneof" json:"encrypted,omitempty"` // missing: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +708,20 @@ func (x *Disk) GetFreeBytes() uint64 {
 		return x.FreeBytes
 	}
 	return 0
+}
+
+func (x *Disk) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *Disk) GetEncrypted() bool {
+	if x != nil && x.Encrypted != nil {
+		return *x.Encrypted
+	}
+	return false
 }
 
 // Work counts what clients have done for programs.
@@ -1412,6 +1431,7 @@ type StatusReply struct {
 	Space         *Space                 `protobuf:"bytes,30,opt,name=space,proto3" json:"space,omitempty"`                           // missing: the leader is of an older version
 	Mutes         []*Mute                `protobuf:"bytes,31,rep,name=mutes,proto3" json:"mutes,omitempty"`
 	Copies        []*CopyAge             `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
+	Classes       []string               `protobuf:"bytes,33,rep,name=classes,proto3" json:"classes,omitempty"` // dfs.Classes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1631,6 +1651,13 @@ func (x *StatusReply) GetMutes() []*Mute {
 func (x *StatusReply) GetCopies() []*CopyAge {
 	if x != nil {
 		return x.Copies
+	}
+	return nil
+}
+
+func (x *StatusReply) GetClasses() []string {
+	if x != nil {
+		return x.Classes
 	}
 	return nil
 }
@@ -2063,6 +2090,8 @@ type Server struct {
 	DiskHung       bool                   `protobuf:"varint,17,opt,name=disk_hung,json=diskHung,proto3" json:"disk_hung,omitempty"`                   // one of its disks does not respond
 	DiskUnreadable bool                   `protobuf:"varint,18,opt,name=disk_unreadable,json=diskUnreadable,proto3" json:"disk_unreadable,omitempty"` // it runs without a data folder that it cannot read
 	Told           uint32                 `protobuf:"varint,19,opt,name=told,proto3" json:"told,omitempty"`                                           // the weight that the server reports, when the masters use another one because of its free room; else 0
+	Class          uint32                 `protobuf:"varint,20,opt,name=class,proto3" json:"class,omitempty"`
+	StoredBytes    uint64                 `protobuf:"varint,21,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"` // by dfs
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2226,6 +2255,20 @@ func (x *Server) GetDiskUnreadable() bool {
 func (x *Server) GetTold() uint32 {
 	if x != nil {
 		return x.Told
+	}
+	return 0
+}
+
+func (x *Server) GetClass() uint32 {
+	if x != nil {
+		return x.Class
+	}
+	return 0
+}
+
+func (x *Server) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
 	}
 	return 0
 }
@@ -2428,6 +2471,7 @@ type WhereRequest struct {
 	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`  // when not 0, instead of path
 	Off           uint64                 `protobuf:"varint,3,opt,name=off,proto3" json:"off,omitempty"`  // first extent to list
 	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Folder        uint64                 `protobuf:"varint,5,opt,name=folder,proto3" json:"folder,omitempty"` // that has the file; for WhereReply.aged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2490,6 +2534,13 @@ func (x *WhereRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *WhereRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
 type WhereReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
@@ -2500,6 +2551,8 @@ type WhereReply struct {
 	Extents       []*WhereExtent         `protobuf:"bytes,6,rep,name=extents,proto3" json:"extents,omitempty"`
 	More          bool                   `protobuf:"varint,7,opt,name=more,proto3" json:"more,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Classes       []string               `protobuf:"bytes,9,rep,name=classes,proto3" json:"classes,omitempty"`    // dfs.Classes
+	Aged          []uint32               `protobuf:"varint,10,rep,packed,name=aged,proto3" json:"aged,omitempty"` // the layouts in which a conversion leaves its bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2588,6 +2641,20 @@ func (x *WhereReply) GetEpoch() uint64 {
 		return x.Epoch
 	}
 	return 0
+}
+
+func (x *WhereReply) GetClasses() []string {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *WhereReply) GetAged() []uint32 {
+	if x != nil {
+		return x.Aged
+	}
+	return nil
 }
 
 type WhereExtent struct {
@@ -3518,6 +3585,7 @@ type SetServerRequest struct {
 	Weight        uint32                  `protobuf:"varint,4,opt,name=weight,proto3" json:"weight,omitempty"`
 	ForNanos      int64                   `protobuf:"varint,5,opt,name=for_nanos,json=forNanos,proto3" json:"for_nanos,omitempty"`
 	Successor     string                  `protobuf:"bytes,6,opt,name=successor,proto3" json:"successor,omitempty"` // name
+	Class         string                  `protobuf:"bytes,7,opt,name=class,proto3" json:"class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3590,6 +3658,13 @@ func (x *SetServerRequest) GetForNanos() int64 {
 func (x *SetServerRequest) GetSuccessor() string {
 	if x != nil {
 		return x.Successor
+	}
+	return ""
+}
+
+func (x *SetServerRequest) GetClass() string {
+	if x != nil {
+		return x.Class
 	}
 	return ""
 }
@@ -8175,7 +8250,7 @@ const file_admin_proto_rawDesc = "" +
 	"\fDisksRequest\"6\n" +
 	"\n" +
 	"DisksReply\x12(\n" +
-	"\x05disks\x18\x01 \x03(\v2\x12.dfs.admin.v1.DiskR\x05disks\"\x86\x01\n" +
+	"\x05disks\x18\x01 \x03(\v2\x12.dfs.admin.v1.DiskR\x05disks\"\xcd\x01\n" +
 	"\x04Disk\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x10\n" +
 	"\x03dir\x18\x02 \x01(\fR\x03dir\x12\x14\n" +
@@ -8183,7 +8258,11 @@ const file_admin_proto_rawDesc = "" +
 	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
-	"free_bytes\x18\x05 \x01(\x04R\tfreeBytes\"\xbb\x01\n" +
+	"free_bytes\x18\x05 \x01(\x04R\tfreeBytes\x12\x14\n" +
+	"\x05class\x18\x06 \x01(\tR\x05class\x12!\n" +
+	"\tencrypted\x18\a \x01(\bH\x00R\tencrypted\x88\x01\x01B\f\n" +
+	"\n" +
+	"_encrypted\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -8270,7 +8349,7 @@ const file_admin_proto_rawDesc = "" +
 	"mountpoint\x12\x1d\n" +
 	"\n" +
 	"name_bytes\x18\f \x01(\fR\tnameBytes\"\x0f\n" +
-	"\rStatusRequest\"\xaa\a\n" +
+	"\rStatusRequest\"\xc4\a\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -8303,7 +8382,8 @@ const file_admin_proto_rawDesc = "" +
 	"time_nanos\x18\x18 \x01(\x03R\ttimeNanos\x12)\n" +
 	"\x05space\x18\x1e \x01(\v2\x13.dfs.admin.v1.SpaceR\x05space\x12(\n" +
 	"\x05mutes\x18\x1f \x03(\v2\x12.dfs.admin.v1.MuteR\x05mutes\x12-\n" +
-	"\x06copies\x18  \x03(\v2\x15.dfs.admin.v1.CopyAgeR\x06copies\"V\n" +
+	"\x06copies\x18  \x03(\v2\x15.dfs.admin.v1.CopyAgeR\x06copies\x12\x18\n" +
+	"\aclasses\x18! \x03(\tR\aclasses\"V\n" +
 	"\aBacklog\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +
@@ -8337,7 +8417,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x05alive\x18\x05 \x01(\bR\x05alive\x12\x18\n" +
 	"\aapplied\x18\x06 \x01(\x04R\aapplied\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12\x19\n" +
-	"\bdisk_low\x18\b \x01(\bR\adiskLow\"\xe8\x03\n" +
+	"\bdisk_low\x18\b \x01(\bR\adiskLow\"\xa1\x04\n" +
 	"\x06Server\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8362,7 +8442,9 @@ const file_admin_proto_rawDesc = "" +
 	"sync_nanos\x18\x10 \x01(\x03R\tsyncNanos\x12\x1b\n" +
 	"\tdisk_hung\x18\x11 \x01(\bR\bdiskHung\x12'\n" +
 	"\x0fdisk_unreadable\x18\x12 \x01(\bR\x0ediskUnreadable\x12\x12\n" +
-	"\x04told\x18\x13 \x01(\rR\x04told\"\xa5\x01\n" +
+	"\x04told\x18\x13 \x01(\rR\x04told\x12\x14\n" +
+	"\x05class\x18\x14 \x01(\rR\x05class\x12!\n" +
+	"\fstored_bytes\x18\x15 \x01(\x04R\vstoredBytes\"\xa5\x01\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06layout\x18\x01 \x01(\rR\x06layout\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x14\n" +
@@ -8384,12 +8466,13 @@ const file_admin_proto_rawDesc = "" +
 	"\x04open\x18\x06 \x01(\rR\x04open\x12&\n" +
 	"\x04work\x18\a \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x14\n" +
 	"\x05claim\x18\b \x01(\tR\x05claim\x12\x12\n" +
-	"\x04pods\x18\t \x03(\tR\x04pods\"\\\n" +
+	"\x04pods\x18\t \x03(\tR\x04pods\"t\n" +
 	"\fWhereRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x10\n" +
 	"\x03off\x18\x03 \x01(\x04R\x03off\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xd3\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06folder\x18\x05 \x01(\x04R\x06folder\"\x81\x02\n" +
 	"\n" +
 	"WhereReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x10\n" +
@@ -8399,7 +8482,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x06layout\x18\x05 \x01(\rR\x06layout\x123\n" +
 	"\aextents\x18\x06 \x03(\v2\x19.dfs.admin.v1.WhereExtentR\aextents\x12\x12\n" +
 	"\x04more\x18\a \x01(\bR\x04more\x12\x14\n" +
-	"\x05epoch\x18\b \x01(\x04R\x05epoch\"\xc2\x01\n" +
+	"\x05epoch\x18\b \x01(\x04R\x05epoch\x12\x18\n" +
+	"\aclasses\x18\t \x03(\tR\aclasses\x12\x12\n" +
+	"\x04aged\x18\n" +
+	" \x03(\rR\x04aged\"\xc2\x01\n" +
 	"\vWhereExtent\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\x04R\x03off\x12\x10\n" +
 	"\x03len\x18\x02 \x01(\rR\x03len\x12\x14\n" +
@@ -8476,14 +8562,15 @@ const file_admin_proto_rawDesc = "" +
 	"\x13RemoveMasterRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x13\n" +
-	"\x11RemoveMasterReply\"\xaf\x02\n" +
+	"\x11RemoveMasterReply\"\xd0\x02\n" +
 	"\x10SetServerRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\x06change\x18\x02 \x01(\x0e2%.dfs.admin.v1.SetServerRequest.ChangeR\x06change\x12\x14\n" +
 	"\x05force\x18\x03 \x01(\bR\x05force\x12\x16\n" +
 	"\x06weight\x18\x04 \x01(\rR\x06weight\x12\x1b\n" +
 	"\tfor_nanos\x18\x05 \x01(\x03R\bforNanos\x12\x1c\n" +
-	"\tsuccessor\x18\x06 \x01(\tR\tsuccessor\"_\n" +
+	"\tsuccessor\x18\x06 \x01(\tR\tsuccessor\x12\x14\n" +
+	"\x05class\x18\a \x01(\tR\x05class\"j\n" +
 	"\x06Change\x12\b\n" +
 	"\x04NONE\x10\x00\x12\t\n" +
 	"\x05DRAIN\x10\x01\x12\n" +
@@ -8494,7 +8581,8 @@ const file_admin_proto_rawDesc = "" +
 	"\vMAINTENANCE\x10\x04\x12\n" +
 	"\n" +
 	"\x06WEIGHT\x10\x05\x12\v\n" +
-	"\aREPLACE\x10\x06\"\x10\n" +
+	"\aREPLACE\x10\x06\x12\t\n" +
+	"\x05CLASS\x10\a\"\x10\n" +
 	"\x0eSetServerReply\"+\n" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"-\n" +
@@ -9185,6 +9273,7 @@ func file_admin_proto_init() {
 	if File_admin_proto != nil {
 		return
 	}
+	file_admin_proto_msgTypes[8].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[33].OneofWrappers = []any{
 		(*Question_Where)(nil),

@@ -1341,6 +1341,7 @@ type PingReply struct {
 	Mark          *Mark                  `protobuf:"bytes,8,opt,name=mark,proto3" json:"mark,omitempty"`                                   // as it was before this request
 	NewestChunk   uint64                 `protobuf:"varint,9,opt,name=newest_chunk,json=newestChunk,proto3" json:"newest_chunk,omitempty"` // the highest sequence number of a chunk here, if it has risen since that mark
 	Stopping      bool                   `protobuf:"varint,10,opt,name=stopping,proto3" json:"stopping,omitempty"`                         // a request to this process has said so
+	KnowsClasses  bool                   `protobuf:"varint,11,opt,name=knows_classes,json=knowsClasses,proto3" json:"knows_classes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1441,6 +1442,13 @@ func (x *PingReply) GetNewestChunk() uint64 {
 func (x *PingReply) GetStopping() bool {
 	if x != nil {
 		return x.Stopping
+	}
+	return false
+}
+
+func (x *PingReply) GetKnowsClasses() bool {
+	if x != nil {
+		return x.KnowsClasses
 	}
 	return false
 }
@@ -2507,6 +2515,7 @@ type DisksReply_Disk struct {
 	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // ok, full, read-only, hung, unreadable
 	TotalBytes    uint64                 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	FreeBytes     uint64                 `protobuf:"varint,4,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // above the reserve
+	Encrypted     *bool                  `protobuf:"varint,5,opt,name=encrypted,proto3,oneof" json:"encrypted,omitempty"`            // missing: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2567,6 +2576,13 @@ func (x *DisksReply_Disk) GetFreeBytes() uint64 {
 		return x.FreeBytes
 	}
 	return 0
+}
+
+func (x *DisksReply_Disk) GetEncrypted() bool {
+	if x != nil && x.Encrypted != nil {
+		return *x.Encrypted
+	}
+	return false
 }
 
 var File_chunk_proto protoreflect.FileDescriptor
@@ -2685,7 +2701,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12&\n" +
 	"\x04mark\x18\x02 \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12+\n" +
 	"\x11deletions_stopped\x18\x03 \x01(\bR\x10deletionsStopped\x12\x1a\n" +
-	"\bstopping\x18\x04 \x01(\bR\bstopping\"\xc8\x02\n" +
+	"\bstopping\x18\x04 \x01(\bR\bstopping\"\xed\x02\n" +
 	"\tPingReply\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
@@ -2699,21 +2715,25 @@ const file_chunk_proto_rawDesc = "" +
 	"\x04mark\x18\b \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12!\n" +
 	"\fnewest_chunk\x18\t \x01(\x04R\vnewestChunk\x12\x1a\n" +
 	"\bstopping\x18\n" +
-	" \x01(\bR\bstoppingB\n" +
+	" \x01(\bR\bstopping\x12#\n" +
+	"\rknows_classes\x18\v \x01(\bR\fknowsClassesB\n" +
 	"\n" +
 	"\b_trouble\"(\n" +
 	"\fDisksRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\x06R\acluster\"\xb1\x01\n" +
+	"\acluster\x18\x01 \x01(\x06R\acluster\"\xe3\x01\n" +
 	"\n" +
 	"DisksReply\x123\n" +
-	"\x05disks\x18\x01 \x03(\v2\x1d.dfs.chunk.v1.DisksReply.DiskR\x05disks\x1an\n" +
+	"\x05disks\x18\x01 \x03(\v2\x1d.dfs.chunk.v1.DisksReply.DiskR\x05disks\x1a\x9f\x01\n" +
 	"\x04Disk\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\fR\x03dir\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
-	"free_bytes\x18\x04 \x01(\x04R\tfreeBytes\"\x93\x01\n" +
+	"free_bytes\x18\x04 \x01(\x04R\tfreeBytes\x12!\n" +
+	"\tencrypted\x18\x05 \x01(\bH\x00R\tencrypted\x88\x01\x01B\f\n" +
+	"\n" +
+	"_encrypted\"\x93\x01\n" +
 	"\rVerifyRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12:\n" +
 	"\tfragments\x18\x02 \x03(\v2\x1c.dfs.chunk.v1.VerifyFragmentR\tfragments\x12\x14\n" +
@@ -2902,6 +2922,7 @@ func file_chunk_proto_init() {
 		return
 	}
 	file_chunk_proto_msgTypes[18].OneofWrappers = []any{}
+	file_chunk_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

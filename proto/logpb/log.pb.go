@@ -3288,6 +3288,7 @@ type Server struct {
 	Weighted      bool                   `protobuf:"varint,9,opt,name=weighted,proto3" json:"weighted,omitempty"`
 	Until         int64                  `protobuf:"varint,10,opt,name=until,proto3" json:"until,omitempty"`
 	Told          uint32                 `protobuf:"varint,11,opt,name=told,proto3" json:"told,omitempty"`
+	Class         uint32                 `protobuf:"varint,12,opt,name=class,proto3" json:"class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3395,6 +3396,13 @@ func (x *Server) GetUntil() int64 {
 func (x *Server) GetTold() uint32 {
 	if x != nil {
 		return x.Told
+	}
+	return 0
+}
+
+func (x *Server) GetClass() uint32 {
+	if x != nil {
+		return x.Class
 	}
 	return 0
 }
@@ -7552,7 +7560,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06chunks\x18\x01 \x03(\x06R\x06chunks\"?\n" +
 	"\tBootstrap\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x18\n" +
-	"\abuckets\x18\x02 \x01(\rR\abuckets\"\xf6\x01\n" +
+	"\abuckets\x18\x02 \x01(\rR\abuckets\"\x8c\x02\n" +
 	"\x06Server\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7565,7 +7573,8 @@ const file_log_proto_rawDesc = "" +
 	"\bweighted\x18\t \x01(\bR\bweighted\x12\x14\n" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x12\x12\n" +
-	"\x04told\x18\v \x01(\rR\x04told\"F\n" +
+	"\x04told\x18\v \x01(\rR\x04told\x12\x14\n" +
+	"\x05class\x18\f \x01(\rR\x05class\"F\n" +
 	"\x06Acting\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
 	"\aservers\x18\x02 \x03(\x06R\aservers\x12\x12\n" +

@@ -730,6 +730,290 @@ func (x *CountRowsReply) GetInner() []*QuotaName {
 	return nil
 }
 
+type WalkPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Cookie        uint64                 `protobuf:"varint,2,opt,name=cookie,proto3" json:"cookie,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WalkPlace) Reset() {
+	*x = WalkPlace{}
+	mi := &file_errand_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WalkPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WalkPlace) ProtoMessage() {}
+
+func (x *WalkPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WalkPlace.ProtoReflect.Descriptor instead.
+func (*WalkPlace) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WalkPlace) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *WalkPlace) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
+type DueRowsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Places        []*WalkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // from the folder of the rule down
+	Layout        uint32                 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`
+	Before        int64                  `protobuf:"varint,4,opt,name=before,proto3" json:"before,omitempty"` // files are due that are older than this second
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DueRowsRequest) Reset() {
+	*x = DueRowsRequest{}
+	mi := &file_errand_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DueRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DueRowsRequest) ProtoMessage() {}
+
+func (x *DueRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DueRowsRequest.ProtoReflect.Descriptor instead.
+func (*DueRowsRequest) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DueRowsRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *DueRowsRequest) GetPlaces() []*WalkPlace {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *DueRowsRequest) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *DueRowsRequest) GetBefore() int64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+type DueRowsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Files         []*DueRowsReply_File   `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
+	Places        []*WalkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // empty: the walk has ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DueRowsReply) Reset() {
+	*x = DueRowsReply{}
+	mi := &file_errand_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DueRowsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DueRowsReply) ProtoMessage() {}
+
+func (x *DueRowsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DueRowsReply.ProtoReflect.Descriptor instead.
+func (*DueRowsReply) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DueRowsReply) GetFiles() []*DueRowsReply_File {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *DueRowsReply) GetPlaces() []*WalkPlace {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+type MoveBytesRequest struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Index         uint64                   `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Steps         []*MoveBytesRequest_Step `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveBytesRequest) Reset() {
+	*x = MoveBytesRequest{}
+	mi := &file_errand_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveBytesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveBytesRequest) ProtoMessage() {}
+
+func (x *MoveBytesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveBytesRequest.ProtoReflect.Descriptor instead.
+func (*MoveBytesRequest) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *MoveBytesRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *MoveBytesRequest) GetSteps() []*MoveBytesRequest_Step {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+type MoveBytesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Failure       string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`  // why some have stayed
+	Stopped       bool                   `protobuf:"varint,3,opt,name=stopped,proto3" json:"stopped,omitempty"` // other files would fail too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveBytesReply) Reset() {
+	*x = MoveBytesReply{}
+	mi := &file_errand_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveBytesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveBytesReply) ProtoMessage() {}
+
+func (x *MoveBytesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveBytesReply.ProtoReflect.Descriptor instead.
+func (*MoveBytesReply) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *MoveBytesReply) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MoveBytesReply) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *MoveBytesReply) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
 type CheckRowsReply_Problem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -741,7 +1025,7 @@ type CheckRowsReply_Problem struct {
 
 func (x *CheckRowsReply_Problem) Reset() {
 	*x = CheckRowsReply_Problem{}
-	mi := &file_errand_proto_msgTypes[13]
+	mi := &file_errand_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +1037,7 @@ func (x *CheckRowsReply_Problem) String() string {
 func (*CheckRowsReply_Problem) ProtoMessage() {}
 
 func (x *CheckRowsReply_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[13]
+	mi := &file_errand_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +1086,7 @@ type SearchRowsReply_Hit struct {
 
 func (x *SearchRowsReply_Hit) Reset() {
 	*x = SearchRowsReply_Hit{}
-	mi := &file_errand_proto_msgTypes[14]
+	mi := &file_errand_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +1098,7 @@ func (x *SearchRowsReply_Hit) String() string {
 func (*SearchRowsReply_Hit) ProtoMessage() {}
 
 func (x *SearchRowsReply_Hit) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[14]
+	mi := &file_errand_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1155,7 @@ type CountRowsReply_Use struct {
 
 func (x *CountRowsReply_Use) Reset() {
 	*x = CountRowsReply_Use{}
-	mi := &file_errand_proto_msgTypes[15]
+	mi := &file_errand_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1167,7 @@ func (x *CountRowsReply_Use) String() string {
 func (*CountRowsReply_Use) ProtoMessage() {}
 
 func (x *CountRowsReply_Use) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[15]
+	mi := &file_errand_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1230,7 @@ type CountRowsReply_Linked struct {
 
 func (x *CountRowsReply_Linked) Reset() {
 	*x = CountRowsReply_Linked{}
-	mi := &file_errand_proto_msgTypes[16]
+	mi := &file_errand_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1242,7 @@ func (x *CountRowsReply_Linked) String() string {
 func (*CountRowsReply_Linked) ProtoMessage() {}
 
 func (x *CountRowsReply_Linked) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[16]
+	mi := &file_errand_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,11 +1286,156 @@ func (x *CountRowsReply_Linked) GetPaths() [][]byte {
 	return nil
 }
 
+type DueRowsReply_File struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Written       uint64                 `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`
+	Change        uint64                 `protobuf:"varint,3,opt,name=change,proto3" json:"change,omitempty"`
+	Links         uint32                 `protobuf:"varint,4,opt,name=links,proto3" json:"links,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // to move
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DueRowsReply_File) Reset() {
+	*x = DueRowsReply_File{}
+	mi := &file_errand_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DueRowsReply_File) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DueRowsReply_File) ProtoMessage() {}
+
+func (x *DueRowsReply_File) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DueRowsReply_File.ProtoReflect.Descriptor instead.
+func (*DueRowsReply_File) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{15, 0}
+}
+
+func (x *DueRowsReply_File) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *DueRowsReply_File) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *DueRowsReply_File) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
+func (x *DueRowsReply_File) GetLinks() uint32 {
+	if x != nil {
+		return x.Links
+	}
+	return 0
+}
+
+func (x *DueRowsReply_File) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type MoveBytesRequest_Step struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Area          uint64                 `protobuf:"varint,2,opt,name=area,proto3" json:"area,omitempty"`
+	Layout        uint32                 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,4,rep,name=extents,proto3" json:"extents,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveBytesRequest_Step) Reset() {
+	*x = MoveBytesRequest_Step{}
+	mi := &file_errand_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveBytesRequest_Step) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveBytesRequest_Step) ProtoMessage() {}
+
+func (x *MoveBytesRequest_Step) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveBytesRequest_Step.ProtoReflect.Descriptor instead.
+func (*MoveBytesRequest_Step) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{16, 0}
+}
+
+func (x *MoveBytesRequest_Step) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *MoveBytesRequest_Step) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *MoveBytesRequest_Step) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *MoveBytesRequest_Step) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
+	}
+	return nil
+}
+
 var File_errand_proto protoreflect.FileDescriptor
 
 const file_errand_proto_rawDesc = "" +
 	"\n" +
-	"\ferrand.proto\x12\vdfs.meta.v1\"(\n" +
+	"\ferrand.proto\x12\vdfs.meta.v1\x1a\n" +
+	"meta.proto\"(\n" +
 	"\x10AwaitRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"$\n" +
 	"\x0eAwaitRowsReply\x12\x12\n" +
@@ -1070,14 +1499,45 @@ const file_errand_proto_rawDesc = "" +
 	"\x05quota\x18\x01 \x01(\v2\x16.dfs.meta.v1.QuotaNameR\x05quota\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x1c\n" +
 	"\tuncounted\x18\x03 \x01(\x04R\tuncounted\x12\x14\n" +
-	"\x05paths\x18\x04 \x03(\fR\x05paths2\xbb\x03\n" +
+	"\x05paths\x18\x04 \x03(\fR\x05paths\";\n" +
+	"\tWalkPlace\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x16\n" +
+	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"\x86\x01\n" +
+	"\x0eDueRowsRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
+	"\x06places\x18\x02 \x03(\v2\x16.dfs.meta.v1.WalkPlaceR\x06places\x12\x16\n" +
+	"\x06layout\x18\x03 \x01(\rR\x06layout\x12\x16\n" +
+	"\x06before\x18\x04 \x01(\x03R\x06before\"\xec\x01\n" +
+	"\fDueRowsReply\x124\n" +
+	"\x05files\x18\x01 \x03(\v2\x1e.dfs.meta.v1.DueRowsReply.FileR\x05files\x12.\n" +
+	"\x06places\x18\x02 \x03(\v2\x16.dfs.meta.v1.WalkPlaceR\x06places\x1av\n" +
+	"\x04File\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x18\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\x12\x16\n" +
+	"\x06change\x18\x03 \x01(\x04R\x06change\x12\x14\n" +
+	"\x05links\x18\x04 \x01(\rR\x05links\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\"\xd7\x01\n" +
+	"\x10MoveBytesRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x128\n" +
+	"\x05steps\x18\x02 \x03(\v2\".dfs.meta.v1.MoveBytesRequest.StepR\x05steps\x1as\n" +
+	"\x04Step\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04area\x18\x02 \x01(\x04R\x04area\x12\x16\n" +
+	"\x06layout\x18\x03 \x01(\rR\x06layout\x12-\n" +
+	"\aextents\x18\x04 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"Z\n" +
+	"\x0eMoveBytesReply\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12\x18\n" +
+	"\astopped\x18\x03 \x01(\bR\astopped2\xc7\x04\n" +
 	"\x06Errand\x12D\n" +
 	"\bCopyRows\x12\x1c.dfs.meta.v1.CopyRowsRequest\x1a\x1a.dfs.meta.v1.CopyRowsReply\x12G\n" +
 	"\tCheckRows\x12\x1d.dfs.meta.v1.CheckRowsRequest\x1a\x1b.dfs.meta.v1.CheckRowsReply\x12J\n" +
 	"\n" +
 	"SearchRows\x12\x1e.dfs.meta.v1.SearchRowsRequest\x1a\x1c.dfs.meta.v1.SearchRowsReply\x12D\n" +
 	"\bTreeRows\x12\x1c.dfs.meta.v1.TreeRowsRequest\x1a\x1a.dfs.meta.v1.TreeRowsReply\x12G\n" +
-	"\tCountRows\x12\x1d.dfs.meta.v1.CountRowsRequest\x1a\x1b.dfs.meta.v1.CountRowsReply\x12G\n" +
+	"\tCountRows\x12\x1d.dfs.meta.v1.CountRowsRequest\x1a\x1b.dfs.meta.v1.CountRowsReply\x12A\n" +
+	"\aDueRows\x12\x1b.dfs.meta.v1.DueRowsRequest\x1a\x19.dfs.meta.v1.DueRowsReply\x12G\n" +
+	"\tMoveBytes\x12\x1d.dfs.meta.v1.MoveBytesRequest\x1a\x1b.dfs.meta.v1.MoveBytesReply\x12G\n" +
 	"\tAwaitRows\x12\x1d.dfs.meta.v1.AwaitRowsRequest\x1a\x1b.dfs.meta.v1.AwaitRowsReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
 
 var (
@@ -1092,7 +1552,7 @@ func file_errand_proto_rawDescGZIP() []byte {
 	return file_errand_proto_rawDescData
 }
 
-var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_errand_proto_goTypes = []any{
 	(*AwaitRowsRequest)(nil),       // 0: dfs.meta.v1.AwaitRowsRequest
 	(*AwaitRowsReply)(nil),         // 1: dfs.meta.v1.AwaitRowsReply
@@ -1107,37 +1567,54 @@ var file_errand_proto_goTypes = []any{
 	(*QuotaName)(nil),              // 10: dfs.meta.v1.QuotaName
 	(*CountRowsRequest)(nil),       // 11: dfs.meta.v1.CountRowsRequest
 	(*CountRowsReply)(nil),         // 12: dfs.meta.v1.CountRowsReply
-	(*CheckRowsReply_Problem)(nil), // 13: dfs.meta.v1.CheckRowsReply.Problem
-	(*SearchRowsReply_Hit)(nil),    // 14: dfs.meta.v1.SearchRowsReply.Hit
-	(*CountRowsReply_Use)(nil),     // 15: dfs.meta.v1.CountRowsReply.Use
-	(*CountRowsReply_Linked)(nil),  // 16: dfs.meta.v1.CountRowsReply.Linked
+	(*WalkPlace)(nil),              // 13: dfs.meta.v1.WalkPlace
+	(*DueRowsRequest)(nil),         // 14: dfs.meta.v1.DueRowsRequest
+	(*DueRowsReply)(nil),           // 15: dfs.meta.v1.DueRowsReply
+	(*MoveBytesRequest)(nil),       // 16: dfs.meta.v1.MoveBytesRequest
+	(*MoveBytesReply)(nil),         // 17: dfs.meta.v1.MoveBytesReply
+	(*CheckRowsReply_Problem)(nil), // 18: dfs.meta.v1.CheckRowsReply.Problem
+	(*SearchRowsReply_Hit)(nil),    // 19: dfs.meta.v1.SearchRowsReply.Hit
+	(*CountRowsReply_Use)(nil),     // 20: dfs.meta.v1.CountRowsReply.Use
+	(*CountRowsReply_Linked)(nil),  // 21: dfs.meta.v1.CountRowsReply.Linked
+	(*DueRowsReply_File)(nil),      // 22: dfs.meta.v1.DueRowsReply.File
+	(*MoveBytesRequest_Step)(nil),  // 23: dfs.meta.v1.MoveBytesRequest.Step
+	(*Extent)(nil),                 // 24: dfs.meta.v1.Extent
 }
 var file_errand_proto_depIdxs = []int32{
-	13, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
-	14, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
+	18, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
+	19, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
 	10, // 2: dfs.meta.v1.CountRowsRequest.quotas:type_name -> dfs.meta.v1.QuotaName
-	15, // 3: dfs.meta.v1.CountRowsReply.uses:type_name -> dfs.meta.v1.CountRowsReply.Use
-	16, // 4: dfs.meta.v1.CountRowsReply.linked:type_name -> dfs.meta.v1.CountRowsReply.Linked
+	20, // 3: dfs.meta.v1.CountRowsReply.uses:type_name -> dfs.meta.v1.CountRowsReply.Use
+	21, // 4: dfs.meta.v1.CountRowsReply.linked:type_name -> dfs.meta.v1.CountRowsReply.Linked
 	10, // 5: dfs.meta.v1.CountRowsReply.inner:type_name -> dfs.meta.v1.QuotaName
-	10, // 6: dfs.meta.v1.CountRowsReply.Use.quota:type_name -> dfs.meta.v1.QuotaName
-	10, // 7: dfs.meta.v1.CountRowsReply.Linked.quota:type_name -> dfs.meta.v1.QuotaName
-	2,  // 8: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
-	4,  // 9: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
-	6,  // 10: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
-	8,  // 11: dfs.meta.v1.Errand.TreeRows:input_type -> dfs.meta.v1.TreeRowsRequest
-	11, // 12: dfs.meta.v1.Errand.CountRows:input_type -> dfs.meta.v1.CountRowsRequest
-	0,  // 13: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
-	3,  // 14: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
-	5,  // 15: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
-	7,  // 16: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
-	9,  // 17: dfs.meta.v1.Errand.TreeRows:output_type -> dfs.meta.v1.TreeRowsReply
-	12, // 18: dfs.meta.v1.Errand.CountRows:output_type -> dfs.meta.v1.CountRowsReply
-	1,  // 19: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 6: dfs.meta.v1.DueRowsRequest.places:type_name -> dfs.meta.v1.WalkPlace
+	22, // 7: dfs.meta.v1.DueRowsReply.files:type_name -> dfs.meta.v1.DueRowsReply.File
+	13, // 8: dfs.meta.v1.DueRowsReply.places:type_name -> dfs.meta.v1.WalkPlace
+	23, // 9: dfs.meta.v1.MoveBytesRequest.steps:type_name -> dfs.meta.v1.MoveBytesRequest.Step
+	10, // 10: dfs.meta.v1.CountRowsReply.Use.quota:type_name -> dfs.meta.v1.QuotaName
+	10, // 11: dfs.meta.v1.CountRowsReply.Linked.quota:type_name -> dfs.meta.v1.QuotaName
+	24, // 12: dfs.meta.v1.MoveBytesRequest.Step.extents:type_name -> dfs.meta.v1.Extent
+	2,  // 13: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
+	4,  // 14: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
+	6,  // 15: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
+	8,  // 16: dfs.meta.v1.Errand.TreeRows:input_type -> dfs.meta.v1.TreeRowsRequest
+	11, // 17: dfs.meta.v1.Errand.CountRows:input_type -> dfs.meta.v1.CountRowsRequest
+	14, // 18: dfs.meta.v1.Errand.DueRows:input_type -> dfs.meta.v1.DueRowsRequest
+	16, // 19: dfs.meta.v1.Errand.MoveBytes:input_type -> dfs.meta.v1.MoveBytesRequest
+	0,  // 20: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
+	3,  // 21: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
+	5,  // 22: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
+	7,  // 23: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
+	9,  // 24: dfs.meta.v1.Errand.TreeRows:output_type -> dfs.meta.v1.TreeRowsReply
+	12, // 25: dfs.meta.v1.Errand.CountRows:output_type -> dfs.meta.v1.CountRowsReply
+	15, // 26: dfs.meta.v1.Errand.DueRows:output_type -> dfs.meta.v1.DueRowsReply
+	17, // 27: dfs.meta.v1.Errand.MoveBytes:output_type -> dfs.meta.v1.MoveBytesReply
+	1,  // 28: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_errand_proto_init() }
@@ -1145,13 +1622,14 @@ func file_errand_proto_init() {
 	if File_errand_proto != nil {
 		return
 	}
+	file_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_errand_proto_rawDesc), len(file_errand_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,8 @@ const (
 	Errand_SearchRows_FullMethodName = "/dfs.meta.v1.Errand/SearchRows"
 	Errand_TreeRows_FullMethodName   = "/dfs.meta.v1.Errand/TreeRows"
 	Errand_CountRows_FullMethodName  = "/dfs.meta.v1.Errand/CountRows"
+	Errand_DueRows_FullMethodName    = "/dfs.meta.v1.Errand/DueRows"
+	Errand_MoveBytes_FullMethodName  = "/dfs.meta.v1.Errand/MoveBytes"
 	Errand_AwaitRows_FullMethodName  = "/dfs.meta.v1.Errand/AwaitRows"
 )
 
@@ -43,6 +45,10 @@ type ErrandClient interface {
 	TreeRows(ctx context.Context, in *TreeRowsRequest, opts ...grpc.CallOption) (*TreeRowsReply, error)
 	// CountRows counts the use of new quotas.
 	CountRows(ctx context.Context, in *CountRowsRequest, opts ...grpc.CallOption) (*CountRowsReply, error)
+	// DueRows lists the files in one part of a tree that are due by its aging rule.
+	DueRows(ctx context.Context, in *DueRowsRequest, opts ...grpc.CallOption) (*DueRowsReply, error)
+	// MoveBytes gives extents another layout.
+	MoveBytes(ctx context.Context, in *MoveBytesRequest, opts ...grpc.CallOption) (*MoveBytesReply, error)
 	// AwaitRows only waits a moment for that.
 	AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error)
 }
@@ -105,6 +111,26 @@ func (c *errandClient) CountRows(ctx context.Context, in *CountRowsRequest, opts
 	return out, nil
 }
 
+func (c *errandClient) DueRows(ctx context.Context, in *DueRowsRequest, opts ...grpc.CallOption) (*DueRowsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DueRowsReply)
+	err := c.cc.Invoke(ctx, Errand_DueRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *errandClient) MoveBytes(ctx context.Context, in *MoveBytesRequest, opts ...grpc.CallOption) (*MoveBytesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MoveBytesReply)
+	err := c.cc.Invoke(ctx, Errand_MoveBytes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *errandClient) AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AwaitRowsReply)
@@ -131,6 +157,10 @@ type ErrandServer interface {
 	TreeRows(context.Context, *TreeRowsRequest) (*TreeRowsReply, error)
 	// CountRows counts the use of new quotas.
 	CountRows(context.Context, *CountRowsRequest) (*CountRowsReply, error)
+	// DueRows lists the files in one part of a tree that are due by its aging rule.
+	DueRows(context.Context, *DueRowsRequest) (*DueRowsReply, error)
+	// MoveBytes gives extents another layout.
+	MoveBytes(context.Context, *MoveBytesRequest) (*MoveBytesReply, error)
 	// AwaitRows only waits a moment for that.
 	AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error)
 	mustEmbedUnimplementedErrandServer()
@@ -157,6 +187,12 @@ func (UnimplementedErrandServer) TreeRows(context.Context, *TreeRowsRequest) (*T
 }
 func (UnimplementedErrandServer) CountRows(context.Context, *CountRowsRequest) (*CountRowsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CountRows not implemented")
+}
+func (UnimplementedErrandServer) DueRows(context.Context, *DueRowsRequest) (*DueRowsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DueRows not implemented")
+}
+func (UnimplementedErrandServer) MoveBytes(context.Context, *MoveBytesRequest) (*MoveBytesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveBytes not implemented")
 }
 func (UnimplementedErrandServer) AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method AwaitRows not implemented")
@@ -272,6 +308,42 @@ func _Errand_CountRows_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Errand_DueRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DueRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErrandServer).DueRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Errand_DueRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErrandServer).DueRows(ctx, req.(*DueRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Errand_MoveBytes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveBytesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErrandServer).MoveBytes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Errand_MoveBytes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErrandServer).MoveBytes(ctx, req.(*MoveBytesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Errand_AwaitRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AwaitRowsRequest)
 	if err := dec(in); err != nil {
@@ -316,6 +388,14 @@ var Errand_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CountRows",
 			Handler:    _Errand_CountRows_Handler,
+		},
+		{
+			MethodName: "DueRows",
+			Handler:    _Errand_DueRows_Handler,
+		},
+		{
+			MethodName: "MoveBytes",
+			Handler:    _Errand_MoveBytes_Handler,
 		},
 		{
 			MethodName: "AwaitRows",

@@ -35,6 +35,7 @@ const (
 	Feature_FEATURE_QUOTAS       Feature = 4  // grants, and the recalls RESUME and RETURN_GRANTS
 	Feature_FEATURE_REGAIN       Feature = 8  // of a leader: NearRequest.shared and exclusive
 	Feature_FEATURE_PROTECTIONS  Feature = 16 // of a client: it only appends to an append-only file
+	Feature_FEATURE_CLASSES      Feature = 32 // of a client: layouts with a class
 )
 
 // Enum value maps for Feature.
@@ -46,6 +47,7 @@ var (
 		4:  "FEATURE_QUOTAS",
 		8:  "FEATURE_REGAIN",
 		16: "FEATURE_PROTECTIONS",
+		32: "FEATURE_CLASSES",
 	}
 	Feature_value = map[string]int32{
 		"FEATURE_NONE":         0,
@@ -54,6 +56,7 @@ var (
 		"FEATURE_QUOTAS":       4,
 		"FEATURE_REGAIN":       8,
 		"FEATURE_PROTECTIONS":  16,
+		"FEATURE_CLASSES":      32,
 	}
 )
 
@@ -6904,6 +6907,7 @@ type StatFSRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	OfSession     uint64                 `protobuf:"varint,2,opt,name=of_session,json=ofSession,proto3" json:"of_session,omitempty"` // gives a node its area. Other clients need none
+	Layout        uint32                 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`                        // of the inode that was asked about; it counts if ino is of another class
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6948,6 +6952,13 @@ func (x *StatFSRequest) GetIno() uint64 {
 func (x *StatFSRequest) GetOfSession() uint64 {
 	if x != nil {
 		return x.OfSession
+	}
+	return 0
+}
+
+func (x *StatFSRequest) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
 	}
 	return 0
 }
@@ -7029,6 +7040,7 @@ type Server struct {
 	Zone          string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
 	Weight        uint32                 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	State         uint32                 `protobuf:"varint,7,opt,name=state,proto3" json:"state,omitempty"` // dfs.ServerState
+	Class         uint32                 `protobuf:"varint,8,opt,name=class,proto3" json:"class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7108,6 +7120,13 @@ func (x *Server) GetWeight() uint32 {
 func (x *Server) GetState() uint32 {
 	if x != nil {
 		return x.State
+	}
+	return 0
+}
+
+func (x *Server) GetClass() uint32 {
+	if x != nil {
+		return x.Class
 	}
 	return 0
 }
@@ -7455,6 +7474,7 @@ type JoinRequest struct {
 	Cluster       uint64                 `protobuf:"fixed64,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // 0: the server is new, and in no cluster yet
 	Version       string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	Weighted      bool                   `protobuf:"varint,4,opt,name=weighted,proto3" json:"weighted,omitempty"` // an admin has set the weight; else it is the size of the disks
+	Class         *string                `protobuf:"bytes,5,opt,name=class,proto3,oneof" json:"class,omitempty"`  // of a new server; missing: its version knows no classes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7515,6 +7535,13 @@ func (x *JoinRequest) GetWeighted() bool {
 		return x.Weighted
 	}
 	return false
+}
+
+func (x *JoinRequest) GetClass() string {
+	if x != nil && x.Class != nil {
+		return *x.Class
+	}
+	return ""
 }
 
 type JoinReply struct {
@@ -9863,18 +9890,19 @@ const file_meta_proto_rawDesc = "" +
 	"\fGetLockReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04lock\x18\x02 \x01(\v2\x11.dfs.meta.v1.LockR\x04lock\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x04R\asession\"@\n" +
+	"\asession\x18\x03 \x01(\x04R\asession\"X\n" +
 	"\rStatFSRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1d\n" +
 	"\n" +
-	"of_session\x18\x02 \x01(\x04R\tofSession\"\x80\x01\n" +
+	"of_session\x18\x02 \x01(\x04R\tofSession\x12\x16\n" +
+	"\x06layout\x18\x03 \x01(\rR\x06layout\"\x80\x01\n" +
 	"\vStatFSReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x02 \x01(\x04R\tfreeBytes\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x04R\x05files\x12\x1b\n" +
-	"\tfiles_max\x18\x04 \x01(\x04R\bfilesMax\"\x96\x01\n" +
+	"\tfiles_max\x18\x04 \x01(\x04R\bfilesMax\"\xac\x01\n" +
 	"\x06Server\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9882,7 +9910,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x12\n" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\rR\x06weight\x12\x14\n" +
-	"\x05state\x18\a \x01(\rR\x05state\"\xeb\x02\n" +
+	"\x05state\x18\a \x01(\rR\x05state\x12\x14\n" +
+	"\x05class\x18\b \x01(\rR\x05class\"\xeb\x02\n" +
 	"\n" +
 	"ClusterMap\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
@@ -9919,12 +9948,14 @@ const file_meta_proto_rawDesc = "" +
 	"\aleading\x18\n" +
 	" \x01(\bR\aleading\x12\x14\n" +
 	"\x05level\x18\v \x01(\rR\x05level\x12!\n" +
-	"\ftime_seconds\x18\f \x01(\x03R\vtimeSeconds\"\x8a\x01\n" +
+	"\ftime_seconds\x18\f \x01(\x03R\vtimeSeconds\"\xaf\x01\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x06server\x18\x01 \x01(\v2\x13.dfs.meta.v1.ServerR\x06server\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x06R\acluster\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x1a\n" +
-	"\bweighted\x18\x04 \x01(\bR\bweighted\"r\n" +
+	"\bweighted\x18\x04 \x01(\bR\bweighted\x12\x19\n" +
+	"\x05class\x18\x05 \x01(\tH\x00R\x05class\x88\x01\x01B\b\n" +
+	"\x06_class\"r\n" +
 	"\tJoinReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -10027,14 +10058,15 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\" \n" +
 	"\fConfirmReply\x12\x10\n" +
-	"\x03own\x18\x01 \x01(\bR\x03own*\x89\x01\n" +
+	"\x03own\x18\x01 \x01(\bR\x03own*\x9e\x01\n" +
 	"\aFeature\x12\x10\n" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
 	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
 	"\x0eFEATURE_QUOTAS\x10\x04\x12\x12\n" +
 	"\x0eFEATURE_REGAIN\x10\b\x12\x17\n" +
-	"\x13FEATURE_PROTECTIONS\x10\x10*P\n" +
+	"\x13FEATURE_PROTECTIONS\x10\x10\x12\x13\n" +
+	"\x0fFEATURE_CLASSES\x10 *P\n" +
 	"\n" +
 	"TrashTakes\x12\x11\n" +
 	"\rTRASH_UNKNOWN\x10\x00\x12\x11\n" +
@@ -10446,6 +10478,7 @@ func file_meta_proto_init() {
 	}
 	file_meta_proto_msgTypes[45].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[93].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[95].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[118].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[119].OneofWrappers = []any{}
 	type x struct{}

@@ -526,7 +526,8 @@ type FindObjectReply struct {
 	Marker        bool                   `protobuf:"varint,14,opt,name=marker,proto3" json:"marker,omitempty"`   // with ENOENT: that version is a delete marker
 	Lock          *ObjectLock            `protobuf:"bytes,15,opt,name=lock,proto3" json:"lock,omitempty"`
 	About         *AboutBucket           `protobuf:"bytes,16,opt,name=about,proto3" json:"about,omitempty"`
-	Old           bool                   `protobuf:"varint,17,opt,name=old,proto3" json:"old,omitempty"` // it is not the current version
+	Old           bool                   `protobuf:"varint,17,opt,name=old,proto3" json:"old,omitempty"`       // it is not the current version
+	Stored        uint32                 `protobuf:"varint,18,opt,name=stored,proto3" json:"stored,omitempty"` // the layout of its first bytes, if the cluster has storage classes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +679,13 @@ func (x *FindObjectReply) GetOld() bool {
 		return x.Old
 	}
 	return false
+}
+
+func (x *FindObjectReply) GetStored() uint32 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
 }
 
 type AboutBucket struct {
@@ -1110,6 +1118,7 @@ type ListKeysRequest struct {
 	Versions      bool                   `protobuf:"varint,7,opt,name=versions,proto3" json:"versions,omitempty"`
 	AfterVersion  uint64                 `protobuf:"varint,8,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // the page begins with the older versions of the key "after"
 	Ages          bool                   `protobuf:"varint,9,opt,name=ages,proto3" json:"ages,omitempty"`                                     // with ListedKey.since and change
+	Stored        bool                   `protobuf:"varint,10,opt,name=stored,proto3" json:"stored,omitempty"`                                // with ListedKey.stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1207,6 +1216,13 @@ func (x *ListKeysRequest) GetAges() bool {
 	return false
 }
 
+func (x *ListKeysRequest) GetStored() bool {
+	if x != nil {
+		return x.Stored
+	}
+	return false
+}
+
 type ListKeysReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
@@ -1297,6 +1313,7 @@ type ListedKey struct {
 	Change        uint64                 `protobuf:"varint,10,opt,name=change,proto3" json:"change,omitempty"`
 	Version       uint64                 `protobuf:"varint,11,opt,name=version,proto3" json:"version,omitempty"` // without ino: a delete marker
 	Old           bool                   `protobuf:"varint,12,opt,name=old,proto3" json:"old,omitempty"`         // the key has a newer version
+	Stored        uint32                 `protobuf:"varint,13,opt,name=stored,proto3" json:"stored,omitempty"`   // the layout of its first bytes; with ages 0, unless all have it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1430,13 @@ func (x *ListedKey) GetOld() bool {
 		return x.Old
 	}
 	return false
+}
+
+func (x *ListedKey) GetStored() uint32 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
 }
 
 type ChangeObjectsRequest struct {
@@ -2350,6 +2374,118 @@ func (x *AccessKeysReply) GetNext() uint64 {
 	return 0
 }
 
+type TransitionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Scope         *Scope                 `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
+	Class         string                 `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
+	Keys          []*ListedKey           `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"` // those that were written since stay
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransitionRequest) Reset() {
+	*x = TransitionRequest{}
+	mi := &file_objects_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransitionRequest) ProtoMessage() {}
+
+func (x *TransitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransitionRequest.ProtoReflect.Descriptor instead.
+func (*TransitionRequest) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *TransitionRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *TransitionRequest) GetScope() *Scope {
+	if x != nil {
+		return x.Scope
+	}
+	return nil
+}
+
+func (x *TransitionRequest) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *TransitionRequest) GetKeys() []*ListedKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type TransitionReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // EINVAL: there is no such class
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransitionReply) Reset() {
+	*x = TransitionReply{}
+	mi := &file_objects_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransitionReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransitionReply) ProtoMessage() {}
+
+func (x *TransitionReply) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransitionReply.ProtoReflect.Descriptor instead.
+func (*TransitionReply) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *TransitionReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
 var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
@@ -2395,7 +2531,7 @@ const file_objects_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
 	"\x05about\x18\t \x01(\bR\x05aboutB\n" +
 	"\n" +
-	"\b_copy_to\"\xa0\x04\n" +
+	"\b_copy_to\"\xb8\x04\n" +
 	"\x0fFindObjectReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x12\n" +
@@ -2414,7 +2550,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06marker\x18\x0e \x01(\bR\x06marker\x12+\n" +
 	"\x04lock\x18\x0f \x01(\v2\x17.dfs.meta.v1.ObjectLockR\x04lock\x12.\n" +
 	"\x05about\x18\x10 \x01(\v2\x18.dfs.meta.v1.AboutBucketR\x05about\x12\x10\n" +
-	"\x03old\x18\x11 \x01(\bR\x03old\"\x9d\x01\n" +
+	"\x03old\x18\x11 \x01(\bR\x03old\x12\x16\n" +
+	"\x06stored\x18\x12 \x01(\rR\x06stored\"\x9d\x01\n" +
 	"\vAboutBucket\x127\n" +
 	"\n" +
 	"versioning\x18\x01 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
@@ -2451,7 +2588,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\x04R\awritten\x12\x10\n" +
 	"\x03off\x18\x04 \x01(\x04R\x03off\x12\x10\n" +
-	"\x03len\x18\x05 \x01(\x04R\x03len\"\x8c\x02\n" +
+	"\x03len\x18\x05 \x01(\x04R\x03len\"\xa4\x02\n" +
 	"\x0fListKeysRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x16\n" +
@@ -2461,13 +2598,15 @@ const file_objects_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1a\n" +
 	"\bversions\x18\a \x01(\bR\bversions\x12#\n" +
 	"\rafter_version\x18\b \x01(\x04R\fafterVersion\x12\x12\n" +
-	"\x04ages\x18\t \x01(\bR\x04ages\"\xa0\x01\n" +
+	"\x04ages\x18\t \x01(\bR\x04ages\x12\x16\n" +
+	"\x06stored\x18\n" +
+	" \x01(\bR\x06stored\"\xa0\x01\n" +
 	"\rListKeysReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12*\n" +
 	"\x04keys\x18\x02 \x03(\v2\x16.dfs.meta.v1.ListedKeyR\x04keys\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\tR\x04next\x12\x16\n" +
 	"\x06bucket\x18\x04 \x01(\x04R\x06bucket\x12!\n" +
-	"\fnext_version\x18\x05 \x01(\x04R\vnextVersion\"\x8f\x02\n" +
+	"\fnext_version\x18\x05 \x01(\x04R\vnextVersion\"\xa7\x02\n" +
 	"\tListedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
@@ -2481,7 +2620,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06change\x18\n" +
 	" \x01(\x04R\x06change\x12\x18\n" +
 	"\aversion\x18\v \x01(\x04R\aversion\x12\x10\n" +
-	"\x03old\x18\f \x01(\bR\x03old\"\x93\x01\n" +
+	"\x03old\x18\f \x01(\bR\x03old\x12\x16\n" +
+	"\x06stored\x18\r \x01(\rR\x06stored\"\x93\x01\n" +
 	"\x14ChangeObjectsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
@@ -2583,7 +2723,14 @@ const file_objects_proto_rawDesc = "" +
 	"\f_idle_before\"Q\n" +
 	"\x0fAccessKeysReply\x12*\n" +
 	"\x04keys\x18\x01 \x03(\v2\x16.dfs.meta.v1.AccessKeyR\x04keys\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next2\xe3\x06\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\x99\x01\n" +
+	"\x11TransitionRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
+	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\tR\x05class\x12*\n" +
+	"\x04keys\x18\x04 \x03(\v2\x16.dfs.meta.v1.ListedKeyR\x04keys\"'\n" +
+	"\x0fTransitionReply\x12\x14\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno2\xaf\a\n" +
 	"\aObjects\x12J\n" +
 	"\n" +
 	"FindObject\x12\x1e.dfs.meta.v1.FindObjectRequest\x1a\x1c.dfs.meta.v1.FindObjectReply\x12G\n" +
@@ -2592,6 +2739,8 @@ const file_objects_proto_rawDesc = "" +
 	"\bListKeys\x12\x1c.dfs.meta.v1.ListKeysRequest\x1a\x1a.dfs.meta.v1.ListKeysReply\x12L\n" +
 	"\rChangeObjects\x12!.dfs.meta.v1.ChangeObjectsRequest\x1a\x18.dfs.meta.v1.MutateReply\x12O\n" +
 	"\rSetVersioning\x12!.dfs.meta.v1.SetVersioningRequest\x1a\x1b.dfs.meta.v1.PutBucketReply\x12J\n" +
+	"\n" +
+	"Transition\x12\x1e.dfs.meta.v1.TransitionRequest\x1a\x1c.dfs.meta.v1.TransitionReply\x12J\n" +
 	"\n" +
 	"Registered\x12\x1e.dfs.meta.v1.RegisteredRequest\x1a\x1c.dfs.meta.v1.RegisteredReply\x12G\n" +
 	"\tPutBucket\x12\x1d.dfs.meta.v1.PutBucketRequest\x1a\x1b.dfs.meta.v1.PutBucketReply\x12?\n" +
@@ -2615,7 +2764,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_objects_proto_goTypes = []any{
 	(ObjectChange_Kind)(0),       // 0: dfs.meta.v1.ObjectChange.Kind
 	(*Actor)(nil),                // 1: dfs.meta.v1.Actor
@@ -2644,25 +2793,27 @@ var file_objects_proto_goTypes = []any{
 	(*RegistryPage)(nil),         // 24: dfs.meta.v1.RegistryPage
 	(*BucketsReply)(nil),         // 25: dfs.meta.v1.BucketsReply
 	(*AccessKeysReply)(nil),      // 26: dfs.meta.v1.AccessKeysReply
-	nil,                          // 27: dfs.meta.v1.AccessKey.SealedEntry
-	nil,                          // 28: dfs.meta.v1.Bucket.SettingsEntry
-	(*Cred)(nil),                 // 29: dfs.meta.v1.Cred
-	(*Attr)(nil),                 // 30: dfs.meta.v1.Attr
-	(*Extent)(nil),               // 31: dfs.meta.v1.Extent
-	(*Commit)(nil),               // 32: dfs.meta.v1.Commit
-	(*CopyRange)(nil),            // 33: dfs.meta.v1.CopyRange
-	(*Lease)(nil),                // 34: dfs.meta.v1.Lease
-	(*ExtentsReply)(nil),         // 35: dfs.meta.v1.ExtentsReply
-	(*MutateReply)(nil),          // 36: dfs.meta.v1.MutateReply
+	(*TransitionRequest)(nil),    // 27: dfs.meta.v1.TransitionRequest
+	(*TransitionReply)(nil),      // 28: dfs.meta.v1.TransitionReply
+	nil,                          // 29: dfs.meta.v1.AccessKey.SealedEntry
+	nil,                          // 30: dfs.meta.v1.Bucket.SettingsEntry
+	(*Cred)(nil),                 // 31: dfs.meta.v1.Cred
+	(*Attr)(nil),                 // 32: dfs.meta.v1.Attr
+	(*Extent)(nil),               // 33: dfs.meta.v1.Extent
+	(*Commit)(nil),               // 34: dfs.meta.v1.Commit
+	(*CopyRange)(nil),            // 35: dfs.meta.v1.CopyRange
+	(*Lease)(nil),                // 36: dfs.meta.v1.Lease
+	(*ExtentsReply)(nil),         // 37: dfs.meta.v1.ExtentsReply
+	(*MutateReply)(nil),          // 38: dfs.meta.v1.MutateReply
 }
 var file_objects_proto_depIdxs = []int32{
-	29, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
+	31, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
 	1,  // 1: dfs.meta.v1.Scope.actor:type_name -> dfs.meta.v1.Actor
 	2,  // 2: dfs.meta.v1.FindObjectRequest.scope:type_name -> dfs.meta.v1.Scope
 	4,  // 3: dfs.meta.v1.FindObjectRequest.condition:type_name -> dfs.meta.v1.Condition
-	30, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
+	32, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
 	3,  // 5: dfs.meta.v1.FindObjectReply.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	31, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
+	33, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
 	11, // 7: dfs.meta.v1.FindObjectReply.rights:type_name -> dfs.meta.v1.OldRights
 	9,  // 8: dfs.meta.v1.FindObjectReply.lock:type_name -> dfs.meta.v1.ObjectLock
 	7,  // 9: dfs.meta.v1.FindObjectReply.about:type_name -> dfs.meta.v1.AboutBucket
@@ -2674,52 +2825,56 @@ var file_objects_proto_depIdxs = []int32{
 	17, // 15: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
 	0,  // 16: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
 	2,  // 17: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
-	31, // 18: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
+	33, // 18: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
 	3,  // 19: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
 	4,  // 20: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
-	32, // 21: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
-	33, // 22: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
+	34, // 21: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
+	35, // 22: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
 	11, // 23: dfs.meta.v1.ObjectChange.rights:type_name -> dfs.meta.v1.OldRights
 	9,  // 24: dfs.meta.v1.ObjectChange.lock:type_name -> dfs.meta.v1.ObjectLock
-	27, // 25: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
+	29, // 25: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
 	1,  // 26: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
 	1,  // 27: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
-	28, // 28: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
+	30, // 28: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
 	18, // 29: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
 	19, // 30: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
-	34, // 31: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
+	36, // 31: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
 	19, // 32: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
 	19, // 33: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
 	18, // 34: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
-	5,  // 35: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
-	12, // 36: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
-	13, // 37: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
-	16, // 38: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
-	10, // 39: dfs.meta.v1.Objects.SetVersioning:input_type -> dfs.meta.v1.SetVersioningRequest
-	20, // 40: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
-	22, // 41: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
-	24, // 42: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
-	18, // 43: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
-	18, // 44: dfs.meta.v1.Objects.SetKeyPolicy:input_type -> dfs.meta.v1.AccessKey
-	18, // 45: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
-	24, // 46: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
-	6,  // 47: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
-	35, // 48: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
-	14, // 49: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
-	36, // 50: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
-	23, // 51: dfs.meta.v1.Objects.SetVersioning:output_type -> dfs.meta.v1.PutBucketReply
-	21, // 52: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
-	23, // 53: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
-	25, // 54: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
-	18, // 55: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
-	18, // 56: dfs.meta.v1.Objects.SetKeyPolicy:output_type -> dfs.meta.v1.AccessKey
-	18, // 57: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
-	26, // 58: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
-	47, // [47:59] is the sub-list for method output_type
-	35, // [35:47] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	2,  // 35: dfs.meta.v1.TransitionRequest.scope:type_name -> dfs.meta.v1.Scope
+	15, // 36: dfs.meta.v1.TransitionRequest.keys:type_name -> dfs.meta.v1.ListedKey
+	5,  // 37: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
+	12, // 38: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
+	13, // 39: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
+	16, // 40: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
+	10, // 41: dfs.meta.v1.Objects.SetVersioning:input_type -> dfs.meta.v1.SetVersioningRequest
+	27, // 42: dfs.meta.v1.Objects.Transition:input_type -> dfs.meta.v1.TransitionRequest
+	20, // 43: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
+	22, // 44: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
+	24, // 45: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
+	18, // 46: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
+	18, // 47: dfs.meta.v1.Objects.SetKeyPolicy:input_type -> dfs.meta.v1.AccessKey
+	18, // 48: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
+	24, // 49: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
+	6,  // 50: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
+	37, // 51: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
+	14, // 52: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
+	38, // 53: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
+	23, // 54: dfs.meta.v1.Objects.SetVersioning:output_type -> dfs.meta.v1.PutBucketReply
+	28, // 55: dfs.meta.v1.Objects.Transition:output_type -> dfs.meta.v1.TransitionReply
+	21, // 56: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
+	23, // 57: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
+	25, // 58: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
+	18, // 59: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
+	18, // 60: dfs.meta.v1.Objects.SetKeyPolicy:output_type -> dfs.meta.v1.AccessKey
+	18, // 61: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
+	26, // 62: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
+	50, // [50:63] is the sub-list for method output_type
+	37, // [37:50] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -2737,7 +2892,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	Objects_ListKeys_FullMethodName        = "/dfs.meta.v1.Objects/ListKeys"
 	Objects_ChangeObjects_FullMethodName   = "/dfs.meta.v1.Objects/ChangeObjects"
 	Objects_SetVersioning_FullMethodName   = "/dfs.meta.v1.Objects/SetVersioning"
+	Objects_Transition_FullMethodName      = "/dfs.meta.v1.Objects/Transition"
 	Objects_Registered_FullMethodName      = "/dfs.meta.v1.Objects/Registered"
 	Objects_PutBucket_FullMethodName       = "/dfs.meta.v1.Objects/PutBucket"
 	Objects_Buckets_FullMethodName         = "/dfs.meta.v1.Objects/Buckets"
@@ -49,6 +50,8 @@ type ObjectsClient interface {
 	ChangeObjects(ctx context.Context, in *ChangeObjectsRequest, opts ...grpc.CallOption) (*MutateReply, error)
 	// SetVersioning changes how a bucket keeps versions. The first call walks the folders of the bucket.
 	SetVersioning(ctx context.Context, in *SetVersioningRequest, opts ...grpc.CallOption) (*PutBucketReply, error)
+	// Transition has objects moved to a storage class soon. The leader may forget it, so the next sweep asks again.
+	Transition(ctx context.Context, in *TransitionRequest, opts ...grpc.CallOption) (*TransitionReply, error)
 	// Registered returns an access key with its secret, or a bucket.
 	Registered(ctx context.Context, in *RegisteredRequest, opts ...grpc.CallOption) (*RegisteredReply, error)
 	// PutBucket adds, changes or removes a bucket. It leaves the folder as it is.
@@ -116,6 +119,16 @@ func (c *objectsClient) SetVersioning(ctx context.Context, in *SetVersioningRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PutBucketReply)
 	err := c.cc.Invoke(ctx, Objects_SetVersioning_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *objectsClient) Transition(ctx context.Context, in *TransitionRequest, opts ...grpc.CallOption) (*TransitionReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransitionReply)
+	err := c.cc.Invoke(ctx, Objects_Transition_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -208,6 +221,8 @@ type ObjectsServer interface {
 	ChangeObjects(context.Context, *ChangeObjectsRequest) (*MutateReply, error)
 	// SetVersioning changes how a bucket keeps versions. The first call walks the folders of the bucket.
 	SetVersioning(context.Context, *SetVersioningRequest) (*PutBucketReply, error)
+	// Transition has objects moved to a storage class soon. The leader may forget it, so the next sweep asks again.
+	Transition(context.Context, *TransitionRequest) (*TransitionReply, error)
 	// Registered returns an access key with its secret, or a bucket.
 	Registered(context.Context, *RegisteredRequest) (*RegisteredReply, error)
 	// PutBucket adds, changes or removes a bucket. It leaves the folder as it is.
@@ -245,6 +260,9 @@ func (UnimplementedObjectsServer) ChangeObjects(context.Context, *ChangeObjectsR
 }
 func (UnimplementedObjectsServer) SetVersioning(context.Context, *SetVersioningRequest) (*PutBucketReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetVersioning not implemented")
+}
+func (UnimplementedObjectsServer) Transition(context.Context, *TransitionRequest) (*TransitionReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Transition not implemented")
 }
 func (UnimplementedObjectsServer) Registered(context.Context, *RegisteredRequest) (*RegisteredReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Registered not implemented")
@@ -374,6 +392,24 @@ func _Objects_SetVersioning_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ObjectsServer).SetVersioning(ctx, req.(*SetVersioningRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Objects_Transition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).Transition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_Transition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).Transition(ctx, req.(*TransitionRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -530,6 +566,10 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetVersioning",
 			Handler:    _Objects_SetVersioning_Handler,
+		},
+		{
+			MethodName: "Transition",
+			Handler:    _Objects_Transition_Handler,
 		},
 		{
 			MethodName: "Registered",

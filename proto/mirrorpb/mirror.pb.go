@@ -2281,6 +2281,7 @@ type Settings struct {
 	HistoryLimits []*Settings_HistoryLimit `protobuf:"bytes,4,rep,name=history_limits,json=historyLimits,proto3" json:"history_limits,omitempty"`
 	Buckets       []*Settings_Bucket       `protobuf:"bytes,5,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	Versioned     [][]byte                 `protobuf:"bytes,10,rep,name=versioned,proto3" json:"versioned,omitempty"` // the folders with versioning, of which a copy has only the current files
+	Aging         []*Settings_Aging        `protobuf:"bytes,6,rep,name=aging,proto3" json:"aging,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2353,6 +2354,13 @@ func (x *Settings) GetBuckets() []*Settings_Bucket {
 func (x *Settings) GetVersioned() [][]byte {
 	if x != nil {
 		return x.Versioned
+	}
+	return nil
+}
+
+func (x *Settings) GetAging() []*Settings_Aging {
+	if x != nil {
+		return x.Aging
 	}
 	return nil
 }
@@ -3181,6 +3189,66 @@ func (x *Settings_Bucket) GetBucket() []byte {
 	return nil
 }
 
+type Settings_Aging struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	AfterSeconds  int64                  `protobuf:"varint,2,opt,name=after_seconds,json=afterSeconds,proto3" json:"after_seconds,omitempty"`
+	Policy        string                 `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"` // with the name of its class
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Settings_Aging) Reset() {
+	*x = Settings_Aging{}
+	mi := &file_mirror_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Settings_Aging) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Settings_Aging) ProtoMessage() {}
+
+func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
+func (*Settings_Aging) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{17, 5}
+}
+
+func (x *Settings_Aging) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *Settings_Aging) GetAfterSeconds() int64 {
+	if x != nil {
+		return x.AfterSeconds
+	}
+	return 0
+}
+
+func (x *Settings_Aging) GetPolicy() string {
+	if x != nil {
+		return x.Policy
+	}
+	return ""
+}
+
 var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
@@ -3434,7 +3502,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xad\a\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xbc\b\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
@@ -3442,7 +3510,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x0ehistory_limits\x18\x04 \x03(\v2$.dfs.mirror.v1.Settings.HistoryLimitR\rhistoryLimits\x128\n" +
 	"\abuckets\x18\x05 \x03(\v2\x1e.dfs.mirror.v1.Settings.BucketR\abuckets\x12\x1c\n" +
 	"\tversioned\x18\n" +
-	" \x03(\fR\tversioned\x1a\xe4\x01\n" +
+	" \x03(\fR\tversioned\x123\n" +
+	"\x05aging\x18\x06 \x03(\v2\x1d.dfs.mirror.v1.Settings.AgingR\x05aging\x1a\xe4\x01\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -3471,7 +3540,11 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x1a:\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x16\n" +
-	"\x06bucket\x18\x02 \x01(\fR\x06bucketJ\x04\b\x03\x10\x04\";\n" +
+	"\x06bucket\x18\x02 \x01(\fR\x06bucketJ\x04\b\x03\x10\x04\x1aX\n" +
+	"\x05Aging\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\fR\x04path\x12#\n" +
+	"\rafter_seconds\x18\x02 \x01(\x03R\fafterSeconds\x12\x16\n" +
+	"\x06policy\x18\x03 \x01(\tR\x06policy\";\n" +
 	"\vListRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\bR\x06worker\"\x8f\x01\n" +
@@ -3550,7 +3623,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -3589,6 +3662,7 @@ var file_mirror_proto_goTypes = []any{
 	(*Settings_Schedule)(nil),     // 34: dfs.mirror.v1.Settings.Schedule
 	(*Settings_HistoryLimit)(nil), // 35: dfs.mirror.v1.Settings.HistoryLimit
 	(*Settings_Bucket)(nil),       // 36: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 37: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
 	7,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
@@ -3620,34 +3694,35 @@ var file_mirror_proto_depIdxs = []int32{
 	34, // 26: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
 	35, // 27: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
 	36, // 28: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	14, // 29: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 30: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	15, // 31: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	16, // 32: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	5,  // 33: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	14, // 34: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	16, // 35: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	20, // 36: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	18, // 37: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	6,  // 38: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	21, // 39: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	24, // 40: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	26, // 41: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	27, // 42: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	28, // 43: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	30, // 44: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	8,  // 45: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	22, // 46: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	25, // 47: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	14, // 48: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	14, // 49: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	29, // 50: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	14, // 51: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	45, // [45:52] is the sub-list for method output_type
-	38, // [38:45] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	37, // 29: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	14, // 30: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 31: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	15, // 32: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	16, // 33: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	5,  // 34: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	14, // 35: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	16, // 36: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	20, // 37: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	18, // 38: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	6,  // 39: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	21, // 40: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	24, // 41: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	26, // 42: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	27, // 43: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	28, // 44: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	30, // 45: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	8,  // 46: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	22, // 47: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	25, // 48: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	14, // 49: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	14, // 50: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	29, // 51: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	14, // 52: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	46, // [46:53] is the sub-list for method output_type
+	39, // [39:46] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -3662,7 +3737,7 @@ func file_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -84,7 +84,7 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 	tags := decodePairs(o.Xattr(tagsXattr))
 	r.tellExpiry(o, tags)
 	out := &s3.GetObjectOutput{
-		ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), AcceptRanges: new("bytes"), Metadata: meta, StorageClass: types.StorageClassStandard,
+		ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), AcceptRanges: new("bytes"), Metadata: meta, StorageClass: types.StorageClass(r.classNames().of(o.Stored)),
 		ContentType: h[0], ContentEncoding: h[1], ContentDisposition: h[2], ContentLanguage: h[3], CacheControl: h[4], ExpiresString: h[5], WebsiteRedirectLocation: h[6],
 	}
 	wanted := *in.Range

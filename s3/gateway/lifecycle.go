@@ -72,6 +72,8 @@ func (r *request) putLifecycle() error {
 	text, err := xml.Marshal(c)
 	if err = cmp.Or(err, r.mayExpire(c), r.needLevel(b, "lifecycle rules")); err != nil {
 		return err
+	} else if err := r.checkClasses(c); err != nil {
+		return err
 	}
 	r.tellTransitionSize()
 	return r.set(object.LifecycleSetting, text)

@@ -31,7 +31,7 @@ func (s *site) sweepLater() error {
 		}
 		return nil
 	})
-	return (&Gateway{cfg: Config{Day: time.Millisecond}, store: s.store, ctx: s.ctx, metrics: s.metrics}).sweepAll()
+	return (&Gateway{cfg: Config{Day: time.Millisecond, Client: s.cfg.Client}, store: s.store, ctx: s.ctx, metrics: s.metrics}).sweepAll()
 }
 
 func TestRulesRemoveOnlyWhatTheyName(t *testing.T) {

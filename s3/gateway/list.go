@@ -9,6 +9,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/s3response"
 
+	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -20,8 +21,9 @@ const nullVersion = "null"
 // listing is a page on its way into a document.
 type listing struct {
 	*document
-	bucket *bucket
-	page   *metapb.ListKeysReply
+	bucket  *bucket
+	page    *metapb.ListKeysReply
+	classes classNames
 }
 
 // beginListing begins the document of a listing.
@@ -40,7 +42,8 @@ func (r *request) beginListing(root string, q objects.Query, entries int) (*docu
 }
 
 func (r *request) list(root string, q objects.Query) (l listing, err error) {
-	l.bucket = r.bucket
+	l.bucket, l.classes = r.bucket, r.classNames()
+	q.Stored = len(l.classes) > 0
 	if l.page, err = l.bucket.List(r.ctx, q); err != nil {
 		return l, r.failure(err)
 	}
@@ -86,7 +89,7 @@ func (l listing) finish(element string, withOwner bool) []byte {
 		if l.number("Size", int64(k.Size)); withOwner {
 			l.user("Owner", owner)
 		}
-		l.text("StorageClass", "STANDARD")
+		l.text("StorageClass", l.classes.of(dfs.Layout(k.Stored)))
 		l.close(element)
 	}
 	for _, k := range l.page.Keys {

@@ -83,7 +83,7 @@ func (r *request) getAttributes() error {
 	if err != nil {
 		return err
 	}
-	all := s3response.GetObjectAttributesResponse{ETag: new(o.ETag()), ObjectSize: new(o.Size()), StorageClass: types.StorageClassStandard}
+	all := s3response.GetObjectAttributesResponse{ETag: new(o.ETag()), ObjectSize: new(o.Size()), StorageClass: types.StorageClass(r.classNames().of(o.Stored))}
 	if sum := parseChecksum(o.Digest.Checksum); sum.algorithm != "" {
 		all.Checksum = &types.Checksum{ChecksumType: sum.kind()}
 		sum.into(all.Checksum)

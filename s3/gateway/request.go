@@ -231,7 +231,7 @@ func (r *request) refuseUnbuilt() error {
 	}
 	if class := r.header("X-Amz-Storage-Class"); class != "" && class != "STANDARD" && r.operation.action == "s3:PutObject" &&
 		r.cfg.Client.ClusterMap().Setting("any-storage-class", 1) == 0 {
-		return refusal(http.StatusBadRequest, "InvalidStorageClass", "The only storage class is STANDARD. The storage policy of a folder says how its objects are kept: see 'dfs policy'.")
+		return refusal(http.StatusBadRequest, "InvalidStorageClass", "New objects have the storage class STANDARD, and only lifecycle rules change that. The storage policy of a folder says how its objects are kept: see 'dfs policy'.")
 	}
 	for _, name := range [...]string{"X-Amz-Copy-Source-Server-Side-Encryption-Customer-Algorithm", "X-Amz-Copy-Source-Server-Side-Encryption-Customer-Key"} {
 		if r.header(name) != "" {

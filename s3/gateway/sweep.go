@@ -44,16 +44,24 @@ func (g *Gateway) sweepAll() error {
 	all, first := g.store.Buckets(g.ctx)
 	for _, entry := range all {
 		c := g.lifecycleOf(entry)
-		for i := 0; c != nil && i < len(c.Rules); i++ {
-			// As root, a rule would remove files that the bucket's owner cannot.
-			s := &sweep{Gateway: g, entry: entry, set: c.Set, rule: &c.Rules[i], bucket: g.store.Bucket(&metapb.Scope{Actor: entry.Owner, Path: entry.Path, Folder: entry.Folder, Guest: true})}
-			if !s.rule.Enabled() {
-				continue
-			}
-			if err := cmp.Or(s.objects(), s.oldVersions(), s.uploads(), s.refused); err != nil && !errors.Is(err, errRulesChanged) && !errors.Is(err, dfs.ENXIO) {
-				first = cmp.Or(first, fmt.Errorf("bucket %s, rule %q: %w", entry.Name, s.rule.ID, err))
+		if c == nil {
+			continue
+		}
+		note := func(what string, err error) {
+			if err != nil && !errors.Is(err, errRulesChanged) && !errors.Is(err, dfs.ENXIO) {
+				first = cmp.Or(first, fmt.Errorf("bucket %s, %s: %w", entry.Name, what, err))
 			}
 		}
+		// As root, a rule would remove files that the bucket's owner cannot.
+		base := sweep{Gateway: g, entry: entry, set: c.Set, bucket: g.store.Bucket(&metapb.Scope{Actor: entry.Owner, Path: entry.Path, Folder: entry.Folder, Guest: true})}
+		for i := range c.Rules {
+			s := base
+			if s.rule = &c.Rules[i]; s.rule.Enabled() {
+				err := cmp.Or(s.objects(), s.oldVersions(), s.uploads())
+				note(fmt.Sprintf("rule %q", s.rule.ID), cmp.Or(err, s.refused))
+			}
+		}
+		note("transitions", base.transitions(c))
 	}
 	return first
 }
@@ -75,14 +83,20 @@ func (s *sweep) before(days int) (int64, error) {
 	return s.store.IdleBefore(s.ctx, time.Duration(days)*s.cfg.Day)
 }
 
-// due is before for the current objects. A date counts as the age of the rules, so that no jump of the clocks brings it nearer.
+// due is before for the current objects.
 func (s *sweep) due() (int64, error) {
-	if days := s.rule.Days(); days > 0 {
-		return s.before(days)
-	} else if s.rule.Date().IsZero() {
+	if s.rule.Days() == 0 && s.rule.Date().IsZero() {
 		return math.MinInt64, nil
 	}
-	if before, err := s.store.IdleBefore(s.ctx, max(s.rule.Date().Sub(time.Unix(s.set, 0)), 0)); err != nil || s.set >= before {
+	return s.dueBy(s.rule.Days(), s.rule.Date())
+}
+
+// dueBy takes days or a date. A date counts as the age of the rules, so that no jump of the clocks brings it nearer.
+func (s *sweep) dueBy(days int, date time.Time) (int64, error) {
+	if date.IsZero() {
+		return s.before(days)
+	}
+	if before, err := s.store.IdleBefore(s.ctx, max(date.Sub(time.Unix(s.set, 0)), 0)); err != nil || s.set >= before {
 		return math.MinInt64, err
 	}
 	return s.before(0)

@@ -37,6 +37,8 @@ type Rule struct {
 		NewerNoncurrentVersions int `xml:",omitempty"`
 	}
 	AbortIncompleteMultipartUpload *struct{ DaysAfterInitiation int }
+
+	Transition, NoncurrentVersionTransition []*Transition
 }
 
 // Filter picks the objects that meet all its fields.
@@ -65,13 +67,15 @@ const (
 var children = map[string]string{
 	"":                               "LifecycleConfiguration",
 	"LifecycleConfiguration":         "Rule* ExpiryUpdatedAt",
-	"Rule":                           "ID Prefix Filter Status Expiration NoncurrentVersionExpiration AbortIncompleteMultipartUpload",
+	"Rule":                           "ID Prefix Filter Status Expiration NoncurrentVersionExpiration AbortIncompleteMultipartUpload Transition* NoncurrentVersionTransition*",
 	"Filter":                         "Prefix Tag ObjectSizeGreaterThan ObjectSizeLessThan And",
 	"And":                            "Prefix Tag* ObjectSizeGreaterThan ObjectSizeLessThan",
 	"Tag":                            "Key Value",
 	"Expiration":                     "Days Date ExpiredObjectDeleteMarker",
 	"NoncurrentVersionExpiration":    "NoncurrentDays NewerNoncurrentVersions",
 	"AbortIncompleteMultipartUpload": "DaysAfterInitiation",
+	"Transition":                     "Days Date StorageClass",
+	"NoncurrentVersionTransition":    "NoncurrentDays NewerNoncurrentVersions StorageClass",
 }
 
 func checkElements(d *xml.Decoder, parent string) error {
@@ -86,9 +90,7 @@ func checkElements(d *xml.Decoder, parent string) error {
 			}
 		case xml.StartElement:
 			name := t.Name.Local
-			if strings.HasSuffix(name, "Transition") {
-				return &Error{"InvalidStorageClass", "A transition needs a second storage class, and dfs has only STANDARD. 'dfs policy apply' converts a folder."}
-			} else if !slices.Contains(allowed, name+"*") && (seen[name] || !slices.Contains(allowed, name)) {
+			if !slices.Contains(allowed, name+"*") && (seen[name] || !slices.Contains(allowed, name)) {
 				return malformed(fmt.Sprintf("The element %.64s is unknown in %q, or is there twice.", name, parent))
 			}
 			seen[name] = true
@@ -113,7 +115,7 @@ func Parse(text []byte) (*Config, error) {
 			return nil, invalid("Each rule needs an ID of its own, with at most 255 bytes.")
 		}
 		ids[r.ID] = true
-		if err := cmp.Or(r.checkFilter(), r.checkActions()); err != nil {
+		if err := cmp.Or(r.checkFilter(), r.checkActions(), r.checkTransitions()); err != nil {
 			return nil, err
 		}
 	}
@@ -140,11 +142,11 @@ func (r *Rule) checkActions() error {
 	switch e, old, abort := r.Expiration, r.NoncurrentVersionExpiration, r.AbortIncompleteMultipartUpload; {
 	case r.Status != "Enabled" && r.Status != "Disabled":
 		return malformed("Want the Status Enabled or Disabled.")
-	case e == nil && old == nil && abort == nil:
+	case e == nil && old == nil && abort == nil && len(r.transitions()) == 0:
 		return &Error{"InvalidRequest", "A rule needs an action."}
 	case e != nil && e.Days != nil && e.Date != nil:
 		return malformed("Days and Date exclude each other.")
-	case e != nil && e.Date != nil && (r.Date().IsZero() || !r.Date().Truncate(24*time.Hour).Equal(r.Date())):
+	case e != nil && e.Date != nil && !isMidnight(r.Date()):
 		return invalid("Want a Date at midnight UTC, such as 2030-01-01T00:00:00Z.")
 	case e != nil && e.Days != nil && odd(*e.Days), abort != nil && odd(abort.DaysAfterInitiation),
 		old != nil && (odd(cmp.Or(old.NoncurrentDays, old.NewerNoncurrentVersions)) || odd(cmp.Or(old.NewerNoncurrentVersions, 1))):

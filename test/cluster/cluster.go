@@ -122,6 +122,7 @@ type master struct {
 }
 
 type chunk struct {
+	class           string
 	name, addr, dir string
 	fs              disk.FS     // nil: the machine's
 	token           *auth.Token // nil: none
@@ -378,7 +379,7 @@ func (c *Cluster) startChunk(s *chunk) {
 		dirs = append(dirs, fmt.Sprintf("%s-disk-%d", s.dir, len(dirs)+1))
 	}
 	server, err := chunkserver.Start(context.Background(), chunkserver.Config{
-		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name), Now: c.wall(s.name),
+		Name: s.name, Dirs: dirs, Class: s.class, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name), Now: c.wall(s.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: c.tokenOf(s),
 		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, ReserveBytes: c.o.Reserve, Version: "test", Logger: c.logger.With("node", s.name),
 	})
@@ -389,10 +390,13 @@ func (c *Cluster) startChunk(s *chunk) {
 }
 
 // AddChunkServer starts one more chunk server.
-func (c *Cluster) AddChunkServer() (name string) {
+func (c *Cluster) AddChunkServer() (name string) { return c.AddChunkServerOf("") }
+
+// AddChunkServerOf starts one more chunk server, of a class.
+func (c *Cluster) AddChunkServerOf(class string) (name string) {
 	c.t.Helper()
 	name = fmt.Sprintf("chunk-%d", len(c.chunks)+1)
-	s := &chunk{name: name, addr: name + ":7500", dir: filepath.Join(c.dir, name)}
+	s := &chunk{name: name, class: class, addr: name + ":7500", dir: filepath.Join(c.dir, name)}
 	if c.o.Mem {
 		s.fs = c.newDrives()
 	} else {

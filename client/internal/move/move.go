@@ -191,8 +191,8 @@ func (m *pass) wait(ctx context.Context, seq uint64) error {
 // gatherAtOnce is how many runs are read at the same time.
 const gatherAtOnce = 16
 
-// RewriteRuns makes one extent of each run.
-func (mv *Mover) RewriteRuns(ctx context.Context, runs [][]dfs.FileExtent) error {
+// RewriteRuns makes one extent of each run. With layout 0 each keeps its own.
+func (mv *Mover) RewriteRuns(ctx context.Context, runs [][]dfs.FileExtent, layout dfs.Layout) error {
 	data, err := mv.ReadRuns(ctx, runs)
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (mv *Mover) RewriteRuns(ctx context.Context, runs [][]dfs.FileExtent) error
 			m.file = mv.App.NewFile(e.Ino, m)
 			files[e.Ino] = m
 		}
-		m.submit(ctx, e.Chunk.Layout(), run, data[i])
+		m.submit(ctx, cmp.Or(layout, e.Chunk.Layout()), run, data[i])
 	}
 	mv.App.Push()
 	for _, m := range files {

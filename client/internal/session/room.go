@@ -33,3 +33,14 @@ func (k *Link) AwaitRoom(ctx context.Context) bool {
 	}
 	return wait.For(ctx, roomPause)
 }
+
+// StatFS returns the room within the quotas of a folder, on the class of a layout; 0: on that of the folder.
+func (k *Link) StatFS(ctx context.Context, ino dfs.Ino, l dfs.Layout) (dfs.StatFS, error) {
+	reply, err := Ask(ctx, k, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
+		return &metapb.StatFSRequest{Ino: uint64(ino), OfSession: session, Layout: uint32(l)}
+	})
+	if err != nil {
+		return dfs.StatFS{}, err
+	}
+	return dfs.StatFS{TotalBytes: reply.TotalBytes, FreeBytes: reply.FreeBytes, Files: reply.Files, FilesMax: reply.FilesMax}, nil
+}

@@ -194,15 +194,18 @@ func login() string {
 
 // AdminStream is admin for a reply that comes as a stream, without a time limit.
 func (g *Env) AdminStream(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
+	return g.LeaderStream(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, adminpb.NewAdminClient(conn)) })
+}
+
+// LeaderStream is Leader without a time limit.
+func (g *Env) LeaderStream(ctx context.Context, path string, fn func(context.Context, *grpc.ClientConn) error) error {
 	addrs, err := g.Addresses(ctx, path)
 	if err != nil {
 		return err
 	}
 	c := g.Connect(addrs)
 	defer c.Close()
-	return WithExitCode(c.Stream(rpc.WithLogin(ctx, login()), func(ctx context.Context, conn *grpc.ClientConn) error {
-		return fn(ctx, adminpb.NewAdminClient(conn))
-	}))
+	return WithExitCode(c.Stream(rpc.WithLogin(ctx, login()), fn))
 }
 
 // target is the file or folder that a command is about: an inode on a mount of this machine,

@@ -1,0 +1,122 @@
+package gateway
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/s3/lifecycle"
+)
+
+// A transition is aging: the leader moves an object's bytes to the policy that an admin has given the storage class. Nothing
+// else changes, so the class of an object follows from where its bytes are.
+
+// classNames has the storage classes of a bucket's rules, by layout.
+type classNames map[dfs.Layout]string
+
+func (n classNames) of(l dfs.Layout) string { return cmp.Or(n[l], object.Standard) }
+
+func (r *request) classNames() classNames {
+	used := r.lifecycleOf(r.bucket.entry).StorageClasses()
+	if len(used) == 0 || r.bucket.snapshot != "" {
+		return nil
+	}
+	all, names := object.StorageClassesOf(r.cfg.Client.ClusterMap()), classNames{}
+	for _, name := range slices.Backward(used) {
+		// Clients skip objects of the archive classes until they are restored. These can be read at once.
+		if names[all[name]] = name; name == "GLACIER" || name == "DEEP_ARCHIVE" {
+			names[all[name]] = "GLACIER_IR"
+		}
+	}
+	delete(names, 0)
+	return names
+}
+
+// checkClasses refuses rules with a storage class that the cluster lacks. It asks the leader, since the class may be new.
+func (r *request) checkClasses(c *lifecycle.Config) error {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.StorageClasses()))) {
+		if known, err := r.bucket.Transition(r.ctx, name, nil); err != nil {
+			return r.failure(err)
+		} else if !known {
+			return refusal(http.StatusBadRequest, "InvalidStorageClass",
+				fmt.Sprintf("A transition needs a storage class that has a policy, and %.64q has none. An admin can run 'dfs s3 class set'.", name))
+		}
+	}
+	return nil
+}
+
+// transitions applies the transitions of all rules together, so that two of them never move an object to and fro.
+func (s sweep) transitions(c *lifecycle.Config) error {
+	q, due := objects.Query{Ages: true, Stored: true}, map[*lifecycle.Transition]int64{}
+	for i := range c.Rules {
+		rule := &c.Rules[i]
+		for _, t := range slices.Concat(rule.Transition, rule.NoncurrentVersionTransition) {
+			if !rule.Enabled() {
+				break
+			} else if len(due) == 0 {
+				q.Prefix = rule.KeyPrefix()
+			}
+			for !strings.HasPrefix(rule.KeyPrefix(), q.Prefix) {
+				q.Prefix = strings.ToValidUTF8(q.Prefix[:len(q.Prefix)-1], "")
+			}
+			q.Versions = q.Versions || len(rule.NoncurrentVersionTransition) > 0
+			var err error
+			if due[t], err = s.dueBy(t.Age(), t.From()); err != nil {
+				return err
+			}
+		}
+	}
+	if len(due) == 0 {
+		return nil
+	}
+	rank := 0 // of the last entry among its versions
+	err := s.bucket.Pages(s.ctx, q, func(keys []*metapb.ListedKey) error {
+		layouts, moves := object.StorageClassesOf(s.cfg.Client.ClusterMap()), map[string][]*metapb.ListedKey{}
+		for _, k := range keys {
+			if rank++; !k.Old {
+				rank = 0
+			}
+			if class := s.classFor(c, due, k, rank); class != "" && layouts[class] != dfs.Layout(k.Stored) {
+				moves[class] = append(moves[class], k)
+			}
+		}
+		if err := s.checkRules(); err != nil {
+			return err
+		}
+		for class, list := range moves {
+			if known, err := s.bucket.Transition(s.ctx, class, list); err != nil {
+				return err
+			} else if !known {
+				s.refused = fmt.Errorf("the storage class %s has no policy: see 'dfs s3 class list'", class)
+			}
+		}
+		return nil
+	})
+	return cmp.Or(err, s.refused)
+}
+
+// classFor returns the class of the transition that has come due last for an object; empty if none has.
+func (s sweep) classFor(c *lifecycle.Config, due map[*lifecycle.Transition]int64, k *metapb.ListedKey, rank int) (class string) {
+	last := int64(math.MinInt64)
+	for i := range c.Rules {
+		s.rule = &c.Rules[i]
+		for _, t := range s.rule.Transitions(k.Old) {
+			at := t.From().UnixMilli()
+			if t.Date == nil {
+				at = time.Unix(k.Since, 0).Add(time.Duration(t.Age()) * s.cfg.Day).UnixMilli()
+			}
+			if at > last && k.Since != 0 && k.Since < due[t] && (!k.Old || rank > t.NewerNoncurrentVersions) && s.rule.Moves(int64(k.Size)) && s.concerns(k) {
+				class, last = t.StorageClass, at
+			}
+		}
+	}
+	return class
+}

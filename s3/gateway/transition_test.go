@@ -1,0 +1,69 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"dfs/proto/adminpb"
+)
+
+func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
+	t.Parallel()
+	s, data := newSite(t, Config{}), bytes.Repeat([]byte("cold"), 32<<10)
+	to := func(class string, days int) string {
+		return fmt.Sprintf("<Transition><Days>%d</Days><StorageClass>%s</StorageClass></Transition>", days, class)
+	}
+	rules := rulesOf("<Prefix>a/b</Prefix>"+to("GLACIER", 2), "<Prefix>a/</Prefix>"+to("STANDARD_IA", 0)+to("GLACIER", 100000),
+		"<Filter><And><Prefix>parts</Prefix><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></And></Filter>"+to("STANDARD_IA", 1),
+		"<Prefix>v</Prefix><NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>1</NewerNoncurrentVersions><StorageClass>STANDARD_IA</StorageClass></NoncurrentVersionTransition>")
+	refused(t, s.root.Put("box?lifecycle", rules), "InvalidStorageClass")
+	for name, policy := range map[string]string{"standard_ia": "ec=2+1", "GLACIER": "copies=2"} {
+		must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errOf(adminpb.NewClassesClient(conn).SetStorageClass(ctx, &adminpb.StorageClass{Name: name, Policy: policy}))
+		}))
+	}
+	refused(t, s.root.Put("box?lifecycle", rulesOf(to("GLACIER", -1))), "InvalidArgument")
+	must(t, s.root.Put("box?lifecycle", rules), s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/a/small", data[1:]))
+	for _, key := range []string{"a/a", "a/b", "v", "v", "v"} {
+		must(t, s.root.Put("box/"+key, data))
+	}
+	must(t, s.root.Put("box/a/copy", nil, "X-Amz-Copy-Source", "box/a/a"), complete(s.root, "parts", begin(t, s.root, "parts"), "part"))
+	shows(t, s.root, "box?lifecycle", "Days", "2 0 100000 1")
+	before := *s.attr("box/a/a")
+	must(t, s.sweepLater())
+	s.cluster.Eventually("five moved objects", func() error {
+		if text, err := s.root.Get("box?versions"); bytes.Count(text, []byte("_I")) < 5 {
+			return fmt.Errorf("%s, %v", text, err)
+		}
+		return nil
+	})
+
+	// A conversion brings none back.
+	must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		return errOf(adminpb.NewAdminClient(conn).StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Ino: 1}))
+	}))
+	s.cluster.Eventually("the end of the conversion", func() error {
+		return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			r, err := adminpb.NewAdminClient(conn).Jobs(ctx, &adminpb.JobsRequest{})
+			for _, j := range r.GetJobs() {
+				if j.Kind == "convert" && j.State != "done" {
+					return fmt.Errorf("%v", j)
+				}
+			}
+			return err
+		})
+	})
+	shows(t, s.root, "box?versions", "Key|StorageClass", "a/a STANDARD_IA a/b GLACIER_IR a/copy STANDARD_IA a/small STANDARD parts STANDARD_IA v STANDARD v STANDARD v STANDARD_IA")
+	if h, err := s.root.Do(io.Discard, http.MethodHead, "box/a/a", nil); h.Get("X-Amz-Storage-Class") != "STANDARD_IA" || *s.attr("box/a/a") != before {
+		t.Errorf("the file has changed, or the headers are %v, %v", h, err)
+	}
+	has(t, s.root, "box/a/copy", data)
+	must(t, s.root.Put("box/a/a2", nil, "X-Amz-Copy-Source", "box/a/a"), s.tree.WriteFile("box/a/a", data, 0o644))
+	shows(t, s.root, "box?versions&prefix=a/a", "Key|StorageClass", "a/a STANDARD a/a STANDARD_IA a/a2 STANDARD")
+}
