@@ -31,12 +31,13 @@ type Job struct {
 	Manifest       []byte // a local folder
 
 	// Of a restore.
-	Password []byte
-	At       time.Time // zero: the newest backup
-	ID       string    // the beginning of a backup's id
-	Of       []byte    // the folder that was backed up
-	Only     []byte    // a folder in the backup
-	Settings bool      // set them also in a target that is not empty
+	Password   []byte
+	At         time.Time // zero: the newest backup
+	ID         string    // the beginning of a backup's id
+	Of         []byte    // the folder that was backed up
+	Only       []byte    // a folder in the backup
+	NewReaders bool      // it may open folders that exist, and fill those of other tenants
+	Settings   bool      // set them also in a target that is not empty
 }
 
 // Access says how to reach a bucket.

@@ -67,7 +67,7 @@ func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 		} else if c.NeedsWorker() && c.State.Differs != "" {
 			say("MIRROR_DIFFERS", message, "a round repairs it; afterwards run 'dfs mirror verify'")
 		}
-		if c.State.Spared != 0 && c.NeedsWorker() {
+		if len(c.State.Spared) > 0 && c.NeedsWorker() {
 			say("MIRROR_REPLACED", " has lost or replaced a quarter of its bytes in one round, and keeps the snapshot from before", "if that was meant, run 'dfs mirror accept'")
 		}
 	}

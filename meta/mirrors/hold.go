@@ -168,8 +168,6 @@ func (l *Leader) refuseTorn(ctx context.Context, c *mirrorpb.Copy, f folder, sna
 	return nil
 }
 
-func isClosed(f meta.Version) bool { return f.Mode&0o011 != 0o011 }
-
 func snapshotOf(c *mirrorpb.Copy, s meta.Snapshot) *mirrorpb.Snapshot {
 	final := c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Number > c.FencedAfter
 	return &mirrorpb.Snapshot{Number: s.Number, TimeNanos: s.Time.Time().UnixNano(), Unflushed: s.Unflushed && !final, Final: final}
@@ -191,12 +189,7 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 		if req.Settings {
 			out.Settings, err = settingsOf(v, f.Ino, f.path, ctx.Err)
 		}
-		top, topErr := v.Latest(f.Ino)
-		if err = cmp.Or(err, topErr); top.Inode != nil && err == nil {
-			var above []meta.Version
-			above, err = top.Ancestors(dfs.RootIno, v.Latest)
-			out.Closed, out.ClosedAbove = isClosed(top), slices.ContainsFunc(above, isClosed)
-		}
+		err = cmp.Or(err, addGates(v, f.Ino, out))
 		for _, number := range req.Keep {
 			s, missing := v.Snapshot(number)
 			own := s.By == author(c) || c.Kind == mirrorpb.Copy_MIRROR || number == out.Promoted.GetState().GetSnapshot()

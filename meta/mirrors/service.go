@@ -52,6 +52,11 @@ func (s *Service) Control(ctx context.Context, req *mirrorpb.ControlRequest) (*m
 	return serve(ctx, s, (*Leader).control, req)
 }
 
+// Grants implements mirrorpb.MirrorsServer.
+func (s *Service) Grants(ctx context.Context, req *mirrorpb.GrantsRequest) (*mirrorpb.GrantsReply, error) {
+	return serve(ctx, s, (*Leader).grants, req)
+}
+
 // Claim implements mirrorpb.MirrorsServer.
 func (s *Service) Claim(ctx context.Context, req *mirrorpb.ClaimRequest) (*mirrorpb.ClaimReply, error) {
 	return serve(ctx, s, (*Leader).claim, req)

@@ -65,7 +65,8 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		parent, r.from = nil, 0
 	}
 	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
-	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove
+	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove &&
+		slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
 	if r.backup = w.state.Backup; err != nil || same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
 		return err
 	}

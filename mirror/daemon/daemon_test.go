@@ -116,7 +116,7 @@ func TestMovesAndConversionsSendNoBytes(t *testing.T) {
 			t.Errorf("a conversion has changed the mirror: %v", s)
 		}
 		check(source.fs.Rename(ctx, root, top, "large", must(source.fs.Mkdir(ctx, root, top, "d", 0o755)).Ino, "moved", 0))
-		if s := target.now(id); s.Last.Bytes != 0 || s.Spared != 0 {
+		if s := target.now(id); s.Last.Bytes != 0 || len(s.Spared) > 0 {
 			t.Errorf("a move: %v", s)
 		}
 		target.has(0, source.tree(0))
@@ -185,8 +185,8 @@ func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
 		}
 		target.has(target.now(id).Snapshot, source.tree(0))
 		time.Sleep(time.Minute)
-		if list := target.snapshots(meta.MirrorAuthor); len(list) != 2 || !target.warns("MIRROR_REPLACED") {
-			t.Errorf("want the spared snapshot and the newest, and a note: %v", list)
+		if list := target.snapshots(meta.MirrorAuthor); len(list) != 4 || !target.warns("MIRROR_REPLACED") {
+			t.Errorf("want three spared snapshots and the newest, and a note: %v", list)
 		}
 
 		check(source.fs.Rename(ctx, root, dfs.RootIno, "top", dfs.RootIno, "old", 0))
@@ -405,7 +405,7 @@ func TestMirrorIsNeitherOpenedNorCopiedTornNorRestored(t *testing.T) {
 		must(source.fs.SetAttr(ctx, root, dfs.RootIno, client.SetAttr{Mode: new(uint32(0o700))}))
 		check(source.fs.Sync(ctx))
 		id := target.follow(source, false, 20<<10)
-		target.fails(id, "open to all users")
+		target.fails(id, "open to more users")
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
 		all := &mirrorpb.HoldRequest{Copy: 8, Follows: true, Create: 1}

@@ -20,6 +20,12 @@ import (
 
 var errAnew = errors.New("the round needs a new snapshot")
 
+// Questions that a round asks by its error.
+const (
+	askOpen    = "the folder gets the mode of its source, and would be open to more users here"
+	askTenants = "this round cannot follow moves"
+)
+
 // holdAtHome is for the snapshots of the mirror's own folder.
 func (w *worker) holdAtHome(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
 	req.Copy, req.Worker, req.Advanced = w.copy.Id, w.session, true
@@ -34,7 +40,7 @@ func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) 
 // checkTarget keeps a round from removing or opening files unasked.
 func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	s := w.state
-	first, hidden := s.Snapshot == 0 && !s.Torn, r.ClosedAbove && !r.Closed
+	first, hidden := s.Snapshot == 0 && !s.Torn, r.ClosedAbove && !r.Private
 	if s.MayOpen = s.MayOpen && hidden; !first && (!hidden || s.MayOpen) {
 		return nil
 	}
@@ -44,11 +50,11 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	case err != nil:
 	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
-	case r.Closed || own.ClosedAbove || !r.ClosedAbove && !own.Closed:
-	case r.accepted:
+	case own.PrivateAbove || !hidden && (r.Closed || !own.Closed):
+	case r.answers(askOpen):
 		s.MayOpen = hidden
 	default:
-		err = errors.New("the folder gets the mode of its source, and would be open to all users here: close a folder above it, or run 'dfs mirror accept'")
+		err = errors.New(askOpen + ": close a folder above it, or run 'dfs mirror accept'")
 	}
 	return err
 }
@@ -58,7 +64,8 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	if err := w.checkTarget(ctx, r); err != nil {
 		return err
 	}
-	if exists, err := w.existsAtHome(ctx, s.Snapshot); err != nil {
+	exists, err := w.existsAtHome(ctx, s.Snapshot)
+	if err != nil {
 		return err
 	} else if !exists {
 		r.from = 0
@@ -67,6 +74,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	if err != nil {
 		return err
 	}
+	interrupted := s.Torn
 	if identity := hash(d.Identity()); !bytes.Equal(s.Round.GetOf(), identity) {
 		if r.resumed && s.Round != nil { // nothing of it helps, and after a purge its snapshot lacks a file
 			s.Round = nil
@@ -76,9 +84,15 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 			if err := w.rollBack(ctx, proto.CloneOf(s)); err != nil {
 				return err
 			}
+			interrupted = false
 		}
 		if d.Empty() {
 			return nil
+		}
+		if !d.Based() && !r.answers(askTenants) {
+			if err := w.spareTenants(ctx); err != nil {
+				return err
+			}
 		}
 		s.Round, s.Torn = &mirrorpb.Round{To: r.to, BeganNanos: r.began, Of: identity}, true
 	}
@@ -100,8 +114,39 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	} else if errors.Is(err, dfs.EXDEV) {
 		err = fmt.Errorf("%w: a subvolume within the mirror is in the way: remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
 	}
-	r.grown = done.Written.Bytes - r.lost
+	if r.grown = done.Written.Bytes - r.lost; err == nil && interrupted && exists {
+		err = w.recount(ctx, r)
+	}
 	return err
+}
+
+// spareTenants stops a round without a base if somebody is limited to a folder in the mirror. That name may be another tenant's by now.
+func (w *worker) spareTenants(ctx context.Context) error {
+	grants, err := call(ctx, w.home, mirrorpb.MirrorsClient.Grants, &mirrorpb.GrantsRequest{Top: w.copy.Folder})
+	if len(grants.GetFolders()) == 0 {
+		return err
+	}
+	return fmt.Errorf(askTenants+", so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders), grants.Example)
+}
+
+// recount finds what a round has replaced that took several tries. The last try has seen only a part, and has replaced bytes of the others.
+func (w *worker) recount(ctx context.Context, r *round) error {
+	now, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Create: nonce()})
+	count := func(from, to uint64) int64 {
+		var d *snapshot.Delta
+		var n uint64
+		if err == nil {
+			d, err = w.home.delta(ctx, w.copy.Folder, from, to, nil)
+		}
+		if err == nil {
+			_, n, err = d.Count(ctx)
+		}
+		return int64(n)
+	}
+	r.lost = count(now.GetCreated().GetNumber(), w.state.Snapshot)
+	r.grown = count(w.state.Snapshot, now.GetCreated().GetNumber()) - r.lost
+	_, releaseErr := w.holdAtHome(ctx, &mirrorpb.HoldRequest{})
+	return cmp.Or(err, releaseErr)
 }
 
 // apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.

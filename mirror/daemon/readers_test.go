@@ -1,14 +1,18 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"dfs"
 	"dfs/client"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -78,7 +82,7 @@ func TestLaterChmodProtectsAMirrorAndItsPast(t *testing.T) {
 		}
 		source.chmod("/", 0o700)
 		check(source.fs.Sync(ctx))
-		target.fails(id, "open to all users")
+		target.fails(id, "open to more users")
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.now(id)
 		target.now(id)
@@ -119,5 +123,22 @@ func TestCloneOfAMirrorGivesNoRights(t *testing.T) {
 				t.Errorf("%s has mode %o, owner %d and %d bytes of attributes", name, a.Mode, a.UID, a.XattrBytes)
 			}
 		}
+	})
+}
+
+func TestRoundWithoutABaseAsksBeforeItFillsAGrantedFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		must(source.fs.MkdirAll(t.Context(), root, "/top/tenant", 0o755))
+		target.now(id)
+		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			req := &metapb.PutBucketRequest{Folder: uint64(must(target.fs.Lstat(ctx, "/top/tenant")).Ino), Bucket: &metapb.Bucket{Name: "box", Nonce: 1}}
+			return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, req)).Errno).Err()
+		}))
+		source.write("tenant/f", 1)
+		target.now(id)
+		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.fails(id, `such as "/tenant"`)
+		target.order(id, mirrorpb.ControlRequest_ACCEPT)
+		target.has(target.now(id).Snapshot, source.tree(0))
 	})
 }

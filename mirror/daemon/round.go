@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -24,13 +25,15 @@ import (
 const (
 	triesMax     = 3 // of a round that gets no further. Then the fault may be in its snapshot, and mended in a newer one
 	advanceEvery = time.Minute
+	sparedMax    = 40 // the leader leaves room for 50 snapshots beside those of the plan
 )
 
 // round is one try to bring a copy up to a snapshot of its source.
 type round struct {
 	*mirrorpb.HoldReply
 	orders   *mirrorpb.Orders
-	accepted bool // an admin has confirmed whatever is unexpected
+	accepted bool   // an admin has confirmed whatever is unexpected
+	asked    string // the error that the admin has seen
 	resumed  bool
 	from     uint64 // 0: the copy has no base that it can trust
 	to       *mirrorpb.Snapshot
@@ -41,6 +44,11 @@ type round struct {
 	backup  string
 	grown   int64
 	lost    int64 // bytes that are replaced or removed
+}
+
+// answers reports whether an admin has accepted after a certain question. An answer to another one must not open or remove files.
+func (r *round) answers(question string) bool {
+	return r.accepted && strings.Contains(r.asked, question)
 }
 
 func nonce() uint64 { return rand.Uint64() | 1 }
@@ -109,7 +117,7 @@ func (w *worker) sourceTurned(ctx context.Context) bool {
 }
 
 func (w *worker) round(ctx context.Context, orders *mirrorpb.Orders) error {
-	r := &round{orders: orders, accepted: orders.Accepts > w.state.Tried.Accepts}
+	r := &round{orders: orders, accepted: orders.Accepts > w.state.Tried.Accepts, asked: w.state.Error}
 	if w.secrets == nil {
 		return fmt.Errorf("the cluster has lost the key to its secrets: give them again with 'dfs %s add'", w.copy.Noun())
 	}
@@ -156,7 +164,9 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	}
 	s.Origin, s.SourcePath = cmp.Or(s.Origin, r.Origin), hash(string(r.Path))
 	if r.accepted {
-		s.Tried.Accepts, s.Spared, s.Note = r.orders.Accepts, 0, ""
+		if s.Tried.Accepts = r.orders.Accepts; !r.answers("'dfs mirror accept'") {
+			s.Spared, s.Note = nil, ""
+		}
 	}
 	if !slices.Contains(r.Kept, s.Base.GetNumber()) { // a source that was rolled back may use the number again
 		s.Base = nil
@@ -235,8 +245,10 @@ func (w *worker) end(ctx context.Context, r *round) error {
 		if !bytes.Equal(s.Excluded, w.excluded()) {
 			s.OtherExcluded = s.Snapshot
 		}
-		if s.Spared == 0 && r.lost > 0 && r.lost >= s.Size/4 {
-			s.Spared = s.Snapshot
+		if s.Snapshot != 0 && r.lost > 0 && r.lost >= s.Size/4 {
+			if s.Spared = append(s.Spared, s.Snapshot); len(s.Spared) > sparedMax {
+				s.Spared = slices.Delete(s.Spared, sparedMax/2, sparedMax/2+1) // so no source can push the first ones out
+			}
 		}
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began, r.backup, w.excluded(), hash(string(r.Settings))

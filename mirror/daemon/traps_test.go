@@ -157,3 +157,35 @@ func TestBackupRefusesATreeWithItsOwnRepository(t *testing.T) {
 		s.fails(id, "own repository")
 	})
 }
+
+func TestInterruptedRoundCountsWhatAllItsTriesReplace(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		target.replan(id, func(p *mirrorpb.Plan) { p.Rate = 1 << 20 })
+		for spared := range 2 { // a new file, and then other bytes in it
+			target.now(id)
+			source.write("new", 16<<20)
+			target.order(id, mirrorpb.ControlRequest_NOW)
+			target.await(id, "progress", func(c *mirrorpb.Copy) bool { return c.State.Round.GetOff() >= 2<<20 })
+			time.Sleep(2500 * time.Millisecond)
+			target.kill()
+			if s := target.now(id); len(s.Spared) != spared || s.Size < 16<<20 || s.Size > 20<<20 {
+				t.Errorf("want %d spared snapshots: %v", spared, s)
+			}
+		}
+	})
+}
+
+func TestBackupOfAMovedFolderGetsItsNewPath(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := newSite(t, 0)
+		s.start()
+		id := s.backUp("secret")
+		first := s.now(id).Backup
+		check(s.fs.Rename(t.Context(), root, dfs.RootIno, "top", dfs.RootIno, "old\xff", 0))
+		check(s.fs.Sync(t.Context()))
+		s.order(id, mirrorpb.ControlRequest_ACCEPT)
+		if second, idle := s.now(id).Backup, s.now(id).Backup; second == first || idle != second {
+			t.Errorf("the backups are %s, %s and %s", first, second, idle)
+		}
+	})
+}

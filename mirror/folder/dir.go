@@ -81,7 +81,7 @@ func (w *writer) placeDir(ctx context.Context, d *dir) (err error) {
 	if d.record.InBase {
 		return w.moveDir(ctx, d)
 	}
-	if d.attr.IsDir() {
+	if other := !w.based && w.Shares != 0 && d.attr.Ino != dfs.Ino(d.record.ID); d.attr.IsDir() && !other { // which may be another tenant's
 		if old, err := w.asInBase(ctx, d.place, d.attr.Ino); !old || err != nil {
 			return err
 		}
@@ -133,7 +133,14 @@ func (w *writer) setPolicy(ctx context.Context, d *dir) (err error) {
 func (w *writer) leave(ctx context.Context, d *dir) error {
 	if w.Delete && !d.empty {
 		slices.Sort(d.names)
-		if _, err := w.sweep(ctx, d); err != nil {
+		kept, err := w.sweep(ctx, d)
+		if d.keeps = d.keeps || kept; err != nil {
+			return err
+		}
+	}
+	if d.keeps && d.in != nil {
+		d.in.keeps = true
+		if err := w.keepShut(d); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package folder
 
 import (
 	"context"
+	"errors"
 
 	"dfs"
 	"dfs/client"
@@ -46,4 +47,13 @@ func (w *writer) finishLast(ctx context.Context, at place, ino dfs.Ino, want tre
 func (w *writer) hidePast(ctx context.Context, a *dfs.Attr) error {
 	_, err := w.fs.SetAttr(ctx, root, a.Ino, client.SetAttr{Mode: new(a.Mode & 0o700)})
 	return err
+}
+
+// keepShut does not let a record open a folder with files that the source lacks. Their owner may have removed them just to open it.
+func (w *writer) keepShut(d *dir) error {
+	if !w.Guard || Unfinished(&d.attr) || d.record.Mode&^d.attr.Mode&0o011 == 0 {
+		return nil
+	}
+	d.record.Mode &= d.attr.Mode | ^uint32(0o077)
+	return w.lose(d.place, errors.New("its wider mode, which would open files that only the target has: add --delete, or run chmod there"))
 }

@@ -128,7 +128,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	defer lock.Unlock(ctx) // else it ends with the session
 	defer j.showProgress(ctx, from)()
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
-		Policies: j.policies, Compare: true,
+		Policies: j.policies, Compare: true, Guard: !j.NewReaders,
 		Delete: true, Keep: j.keeps, // each job removes the temporary files of a killed one
 		Staging: &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:    func(path string, err error) error { j.lose(path, err); return nil },

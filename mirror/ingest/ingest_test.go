@@ -50,6 +50,7 @@ func TestJobs(t *testing.T) {
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
+		"opensNoLeftover": opensNoLeftover,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -305,17 +306,32 @@ func restores(r *rig) {
 		r.is(err, nil)
 	}
 	r.spec.Password, r.spec.At, r.spec.Exclude = []byte("pw"), time.Unix(15, 0), [][]byte{[]byte("/cache")}
-	done := must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	granted := false
+	restore := func() (Restored, error) {
+		return Restore(r.Context(), r.fs, r.spec, func(dfs.Ino) (func(*dfs.Attr) bool, error) { return func(*dfs.Attr) bool { return granted }, nil }, r.listen())
+	}
+	done := must(restore())
 	r.is([]any{string(done.Settings), r.names(""), r.read("f"), r.stat("f").Layout, r.lost}, "[settings [f] one copies=2 []]")
 
 	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
 	r.spec.At, r.spec.Exclude = time.Time{}, nil
-	must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	must(restore())
 	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[cache f] one [f]]")
+
+	r.is(r.fs.WriteFile(r.Context(), root, r.at("cache/newer"), nil, 0o644), nil)
+	must(r.fs.SetAttr(r.Context(), root, r.stat("cache").Ino, client.SetAttr{Mode: new(uint32(0o700))}))
+	for _, refusal := range []string{"its present files to group 0", "another folder than in the backup"} {
+		_, err := restore()
+		r.is([]any{strings.Contains(fmt.Sprint(err), refusal), r.stat("cache").Mode & 0o777}, []any{true, 0o700})
+		granted = true
+	}
+	r.spec.NewReaders = true
+	must(restore())
+	r.is(r.stat("cache").Mode&0o777, 0o750)
 
 	r.spec.Only, r.spec.Path = []byte("cache"), []byte("/open")
 	must(r.fs.MkdirAll(r.Context(), root, "/open", 0o755))
-	must(Restore(r.Context(), r.fs, r.spec, r.listen()))
+	must(restore())
 	r.is(r.stat("").Mode&0o777, 0o700) // as the folder above it has kept others out
 }
 
@@ -356,4 +372,15 @@ func seesStoresIntoAMapping(r *rig) {
 		r.run()
 		r.equal("db")
 	}
+}
+
+func opensNoLeftover(r *rig) {
+	r.sh("mkdir -p d/sub; echo secret >d/sub/f; chmod 700 d")
+	r.run()
+	r.sh("rm d/sub/f; chmod 755 d")
+	r.run("d")
+	r.is(r.stat("d").Mode&0o777, 0o700)
+	r.spec.Delete = true
+	r.run()
+	r.is(r.stat("d").Mode&0o777, 0o755)
 }

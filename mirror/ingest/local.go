@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -50,16 +49,6 @@ func openLocal(ctx context.Context, j *job) (origin, error) {
 		err = cli.Refusedf("the source and the target overlap: name a target outside of %s, and not above it", j.Source)
 	}
 	return l, err
-}
-
-func isBelowClosed(dir string) bool {
-	for dir, _ = filepath.EvalSymlinks(dir); dir != filepath.Dir(dir); {
-		dir = filepath.Dir(dir)
-		if info, err := os.Stat(dir); err == nil && info.Mode()&0o011 != 0o011 {
-			return true
-		}
-	}
-	return false
 }
 
 // systemOf returns the type of a file system, or 0.

@@ -27,7 +27,7 @@ type Restored struct {
 }
 
 // Restore copies a backup from a repository of restic. It calls tell for one event at a time.
-func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(transfer.Event)) (Restored, error) {
+func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grants, tell func(transfer.Event)) (Restored, error) {
 	j, err := newJob(ctx, fs, spec, tell)
 	if err != nil {
 		return Restored{}, err
@@ -35,6 +35,11 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tr
 	b := &backup{job: j}
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
+	}
+	if len(j.missing) == 0 && j.top.Size > 0 && j.Confirmed && !j.NewReaders {
+		if err := b.refuseNewReaders(ctx, grants); err != nil {
+			return Restored{}, err
+		}
 	}
 	j.policies = j.Settings || len(j.missing) > 0 || j.top.Size == 0 // old rules could publish newer files, or expire their history
 	for _, why := range settings.LostVersions(b.settings, string(j.Only)) {
@@ -97,22 +102,6 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	return nil
-}
-
-// partIsBelowClosed reports whether a folder of the backup above the restored part may keep some users out.
-func (b *backup) partIsBelowClosed(ctx context.Context) bool {
-	for at, open := path.Clean("/"+string(b.Only)), errors.New("all can enter it"); at != "/"; {
-		at = path.Dir(at)
-		if !errors.Is(b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error {
-			if r.Mode&0o011 != 0o011 || slices.ContainsFunc(r.Xattrs, isACL) {
-				return dfs.EACCES
-			}
-			return open
-		}), open) {
-			return true
-		}
-	}
-	return false
 }
 
 func describe(s restic.Snapshot) string {

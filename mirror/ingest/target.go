@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
 	"dfs/mirror/folder"
-	"dfs/mirror/tree"
 )
 
 // findTarget follows no symlink, because any user may have put one there.
@@ -65,42 +63,13 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	switch {
 	case e.in == nil && len(j.missing) == 0:
 		e.old = j.top
-		j.keepClosed(e)
+		j.keepClosed(e, j.note)
 	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0:
 		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
 			return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
 		}
 	}
 	return nil
-}
-
-// keepClosed takes from the top the rights that would open a private target.
-func (j *job) keepClosed(top *entry) {
-	if top.Mode&^j.top.Mode&0o011 != 0 {
-		j.note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
-		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
-		top.Xattrs = slices.DeleteFunc(top.Xattrs, isACL)
-	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && j.top.Size == 0 {
-		j.note("the target becomes private, because a folder above the original kept some users out")
-		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, isACL)
-	} else if j.private && top.Mode&0o001 != 0 {
-		j.note("a folder above the source keeps some users out, but all can enter the target: close it, unless that is meant")
-	}
-}
-
-func isACL(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL }
-
-// targetIsClosed reports whether the target, or a folder above it, keeps some users out.
-func (j *job) targetIsClosed(ctx context.Context) bool {
-	for at := j.top; at.Mode&0o011 == 0o011; {
-		list, err := j.fs.ReadDir(ctx, root, at.Ino, 0, 1, false)
-		if err != nil || at.Ino == j.fs.Root() {
-			return false
-		} else if at, err = j.fs.GetAttr(ctx, list.Parent); err != nil {
-			return false
-		}
-	}
-	return true
 }
 
 // within reports whether a folder of dfs is another one, or below it.

@@ -371,7 +371,7 @@ func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlRequest_Verb.Descriptor instead.
 func (ControlRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type DeltaRequest struct {
@@ -1596,7 +1596,7 @@ type State struct {
 	Failures      uint32                 `protobuf:"varint,20,opt,name=failures,proto3" json:"failures,omitempty"`                         // in a row
 	VerifyError   string                 `protobuf:"bytes,21,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why the last verification has no result
 	Verifying     uint64                 `protobuf:"varint,22,opt,name=verifying,proto3" json:"verifying,omitempty"`                       // of a mirror: the snapshot that is being verified
-	Spared        uint64                 `protobuf:"varint,23,opt,name=spared,proto3" json:"spared,omitempty"`                             // of a mirror: the snapshot before a round that replaced much. It stays until an ACCEPT
+	Spared        []uint64               `protobuf:"varint,23,rep,packed,name=spared,proto3" json:"spared,omitempty"`                      // of a mirror: the snapshots before rounds that replaced much. They stay until an ACCEPT
 	Size          int64                  `protobuf:"varint,24,opt,name=size,proto3" json:"size,omitempty"`                                 // of a mirror: bytes, roughly
 	Settings      []byte                 `protobuf:"bytes,25,opt,name=settings,proto3" json:"settings,omitempty"`                          // their hash
 	Replaces      uint64                 `protobuf:"fixed64,26,opt,name=replaces,proto3" json:"replaces,omitempty"`                        // after a rejoin: the mirror that followed this folder
@@ -1792,11 +1792,11 @@ func (x *State) GetVerifying() uint64 {
 	return 0
 }
 
-func (x *State) GetSpared() uint64 {
+func (x *State) GetSpared() []uint64 {
 	if x != nil {
 		return x.Spared
 	}
-	return 0
+	return nil
 }
 
 func (x *State) GetSize() int64 {
@@ -2156,6 +2156,102 @@ func (x *HoldRequest) GetAdvanced() bool {
 	return false
 }
 
+type GrantsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Top           uint64                 `protobuf:"varint,1,opt,name=top,proto3" json:"top,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantsRequest) Reset() {
+	*x = GrantsRequest{}
+	mi := &file_mirror_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantsRequest) ProtoMessage() {}
+
+func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
+func (*GrantsRequest) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *GrantsRequest) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+type GrantsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folders       []uint64               `protobuf:"varint,1,rep,packed,name=folders,proto3" json:"folders,omitempty"` // in order
+	Example       []byte                 `protobuf:"bytes,2,opt,name=example,proto3" json:"example,omitempty"`         // the path of one, below the top
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantsReply) Reset() {
+	*x = GrantsReply{}
+	mi := &file_mirror_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantsReply) ProtoMessage() {}
+
+func (x *GrantsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantsReply.ProtoReflect.Descriptor instead.
+func (*GrantsReply) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *GrantsReply) GetFolders() []uint64 {
+	if x != nil {
+		return x.Folders
+	}
+	return nil
+}
+
+func (x *GrantsReply) GetExample() []byte {
+	if x != nil {
+		return x.Example
+	}
+	return nil
+}
+
 type HoldReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Origin        *Origin                `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -2164,17 +2260,19 @@ type HoldReply struct {
 	Settings      []byte                 `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"` // Settings
 	Promoted      *Copy                  `protobuf:"bytes,5,opt,name=promoted,proto3" json:"promoted,omitempty"` // if the folder was a mirror: its id, and what it had copied last
 	Path          []byte                 `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
-	Closed        bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                              // the folder keeps some users out
-	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"` // a folder above it does
-	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                        // the newest one
-	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`       // from this snapshot on, the folder is read-only; 0: it is not
+	Closed        bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                  // the folder keeps some users out
+	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"`     // a folder above it does
+	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`                               // only its owner can enter the folder
+	PrivateAbove  bool                   `protobuf:"varint,12,opt,name=private_above,json=privateAbove,proto3" json:"private_above,omitempty"` // a folder above it admits only those whom it names
+	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                            // the newest one
+	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`           // from this snapshot on, the folder is read-only; 0: it is not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2284,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2297,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{16}
+	return file_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HoldReply) GetOrigin() *Origin {
@@ -2258,6 +2356,20 @@ func (x *HoldReply) GetClosedAbove() bool {
 	return false
 }
 
+func (x *HoldReply) GetPrivate() bool {
+	if x != nil {
+		return x.Private
+	}
+	return false
+}
+
+func (x *HoldReply) GetPrivateAbove() bool {
+	if x != nil {
+		return x.PrivateAbove
+	}
+	return false
+}
+
 func (x *HoldReply) GetAuthority() string {
 	if x != nil {
 		return x.Authority
@@ -2288,7 +2400,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2412,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2425,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17}
+	return file_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Settings) GetQuotas() []*Settings_Quota {
@@ -2375,7 +2487,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2499,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2512,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{18}
+	return file_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRequest) GetAfter() uint64 {
@@ -2429,7 +2541,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2553,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2566,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19}
+	return file_mirror_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListReply) GetCopies() []*Copy {
@@ -2498,7 +2610,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2622,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2635,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{20}
+	return file_mirror_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddRequest) GetKind() Copy_Kind {
@@ -2573,7 +2685,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2697,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2710,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21}
+	return file_mirror_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ControlRequest) GetCopy() uint64 {
@@ -2639,7 +2751,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2763,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2776,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22}
+	return file_mirror_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClaimRequest) GetCopy() uint64 {
@@ -2692,7 +2804,7 @@ type ClaimReply struct {
 
 func (x *ClaimReply) Reset() {
 	*x = ClaimReply{}
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2816,7 @@ func (x *ClaimReply) String() string {
 func (*ClaimReply) ProtoMessage() {}
 
 func (x *ClaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2829,7 @@ func (x *ClaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimReply.ProtoReflect.Descriptor instead.
 func (*ClaimReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23}
+	return file_mirror_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClaimReply) GetCopy() *Copy {
@@ -2758,7 +2870,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2882,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2895,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{24}
+	return file_mirror_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReportRequest) GetCopy() uint64 {
@@ -2865,7 +2977,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +2989,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3002,7 @@ func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Quota.ProtoReflect.Descriptor instead.
 func (*Settings_Quota) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *Settings_Quota) GetKind() uint32 {
@@ -2960,7 +3072,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3084,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3097,7 @@ func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Trash.ProtoReflect.Descriptor instead.
 func (*Settings_Trash) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 1}
 }
 
 func (x *Settings_Trash) GetPath() []byte {
@@ -3022,7 +3134,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3034,7 +3146,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3047,7 +3159,7 @@ func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Schedule.ProtoReflect.Descriptor instead.
 func (*Settings_Schedule) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 2}
 }
 
 func (x *Settings_Schedule) GetPath() []byte {
@@ -3095,7 +3207,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3219,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3232,7 @@ func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_HistoryLimit.ProtoReflect.Descriptor instead.
 func (*Settings_HistoryLimit) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 3}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 3}
 }
 
 func (x *Settings_HistoryLimit) GetPath() []byte {
@@ -3147,7 +3259,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3271,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3284,7 @@ func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Bucket.ProtoReflect.Descriptor instead.
 func (*Settings_Bucket) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 4}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 4}
 }
 
 func (x *Settings_Bucket) GetPath() []byte {
@@ -3200,7 +3312,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3324,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3337,7 @@ func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
 func (*Settings_Aging) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17, 5}
+	return file_mirror_proto_rawDescGZIP(), []int{19, 5}
 }
 
 func (x *Settings_Aging) GetPath() []byte {
@@ -3448,7 +3560,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bfailures\x18\x14 \x01(\rR\bfailures\x12!\n" +
 	"\fverify_error\x18\x15 \x01(\tR\vverifyError\x12\x1c\n" +
 	"\tverifying\x18\x16 \x01(\x04R\tverifying\x12\x16\n" +
-	"\x06spared\x18\x17 \x01(\x04R\x06spared\x12\x12\n" +
+	"\x06spared\x18\x17 \x03(\x04R\x06spared\x12\x12\n" +
 	"\x04size\x18\x18 \x01(\x03R\x04size\x12\x1a\n" +
 	"\bsettings\x18\x19 \x01(\fR\bsettings\x12\x1a\n" +
 	"\breplaces\x18\x1a \x01(\x06R\breplaces\x12#\n" +
@@ -3489,7 +3601,12 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\bR\bsettings\x12\x12\n" +
 	"\x04look\x18\v \x01(\bR\x04look\x12\x18\n" +
 	"\aexclude\x18\r \x03(\fR\aexclude\x12\x1a\n" +
-	"\badvanced\x18\f \x01(\bR\badvanced\"\xda\x02\n" +
+	"\badvanced\x18\f \x01(\bR\badvanced\"!\n" +
+	"\rGrantsRequest\x12\x10\n" +
+	"\x03top\x18\x01 \x01(\x04R\x03top\"A\n" +
+	"\vGrantsReply\x12\x18\n" +
+	"\afolders\x18\x01 \x03(\x04R\afolders\x12\x18\n" +
+	"\aexample\x18\x02 \x01(\fR\aexample\"\x99\x03\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
@@ -3498,7 +3615,9 @@ const file_mirror_proto_rawDesc = "" +
 	"\bpromoted\x18\x05 \x01(\v2\x13.dfs.mirror.v1.CopyR\bpromoted\x12\x12\n" +
 	"\x04path\x18\x06 \x01(\fR\x04path\x12\x16\n" +
 	"\x06closed\x18\b \x01(\bR\x06closed\x12!\n" +
-	"\fclosed_above\x18\t \x01(\bR\vclosedAbove\x12\x1c\n" +
+	"\fclosed_above\x18\t \x01(\bR\vclosedAbove\x12\x18\n" +
+	"\aprivate\x18\v \x01(\bR\aprivate\x12#\n" +
+	"\rprivate_above\x18\f \x01(\bR\fprivateAbove\x12\x1c\n" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
@@ -3600,13 +3719,14 @@ const file_mirror_proto_rawDesc = "" +
 	"\bsettings\x18\a \x01(\fH\x00R\bsettings\x88\x01\x01\x12 \n" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x12\x1a\n" +
 	"\bpromoted\x18\t \x01(\bR\bpromotedB\v\n" +
-	"\t_settings2\xba\x03\n" +
+	"\t_settings2\xfe\x03\n" +
 	"\aMirrors\x12?\n" +
 	"\x05Delta\x12\x1b.dfs.mirror.v1.DeltaRequest\x1a\x19.dfs.mirror.v1.DeltaReply\x12<\n" +
 	"\x04Hold\x12\x1a.dfs.mirror.v1.HoldRequest\x1a\x18.dfs.mirror.v1.HoldReply\x12<\n" +
 	"\x04List\x12\x1a.dfs.mirror.v1.ListRequest\x1a\x18.dfs.mirror.v1.ListReply\x125\n" +
 	"\x03Add\x12\x19.dfs.mirror.v1.AddRequest\x1a\x13.dfs.mirror.v1.Copy\x12=\n" +
-	"\aControl\x12\x1d.dfs.mirror.v1.ControlRequest\x1a\x13.dfs.mirror.v1.Copy\x12?\n" +
+	"\aControl\x12\x1d.dfs.mirror.v1.ControlRequest\x1a\x13.dfs.mirror.v1.Copy\x12B\n" +
+	"\x06Grants\x12\x1c.dfs.mirror.v1.GrantsRequest\x1a\x1a.dfs.mirror.v1.GrantsReply\x12?\n" +
 	"\x05Claim\x12\x1b.dfs.mirror.v1.ClaimRequest\x1a\x19.dfs.mirror.v1.ClaimReply\x12;\n" +
 	"\x06Report\x12\x1c.dfs.mirror.v1.ReportRequest\x1a\x13.dfs.mirror.v1.CopyB\x14Z\x12dfs/proto/mirrorpbb\x06proto3"
 
@@ -3623,7 +3743,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -3647,22 +3767,24 @@ var file_mirror_proto_goTypes = []any{
 	(*Round)(nil),                 // 19: dfs.mirror.v1.Round
 	(*Progress)(nil),              // 20: dfs.mirror.v1.Progress
 	(*HoldRequest)(nil),           // 21: dfs.mirror.v1.HoldRequest
-	(*HoldReply)(nil),             // 22: dfs.mirror.v1.HoldReply
-	(*Settings)(nil),              // 23: dfs.mirror.v1.Settings
-	(*ListRequest)(nil),           // 24: dfs.mirror.v1.ListRequest
-	(*ListReply)(nil),             // 25: dfs.mirror.v1.ListReply
-	(*AddRequest)(nil),            // 26: dfs.mirror.v1.AddRequest
-	(*ControlRequest)(nil),        // 27: dfs.mirror.v1.ControlRequest
-	(*ClaimRequest)(nil),          // 28: dfs.mirror.v1.ClaimRequest
-	(*ClaimReply)(nil),            // 29: dfs.mirror.v1.ClaimReply
-	(*ReportRequest)(nil),         // 30: dfs.mirror.v1.ReportRequest
-	nil,                           // 31: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 32: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 33: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 34: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 35: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 36: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 37: dfs.mirror.v1.Settings.Aging
+	(*GrantsRequest)(nil),         // 22: dfs.mirror.v1.GrantsRequest
+	(*GrantsReply)(nil),           // 23: dfs.mirror.v1.GrantsReply
+	(*HoldReply)(nil),             // 24: dfs.mirror.v1.HoldReply
+	(*Settings)(nil),              // 25: dfs.mirror.v1.Settings
+	(*ListRequest)(nil),           // 26: dfs.mirror.v1.ListRequest
+	(*ListReply)(nil),             // 27: dfs.mirror.v1.ListReply
+	(*AddRequest)(nil),            // 28: dfs.mirror.v1.AddRequest
+	(*ControlRequest)(nil),        // 29: dfs.mirror.v1.ControlRequest
+	(*ClaimRequest)(nil),          // 30: dfs.mirror.v1.ClaimRequest
+	(*ClaimReply)(nil),            // 31: dfs.mirror.v1.ClaimReply
+	(*ReportRequest)(nil),         // 32: dfs.mirror.v1.ReportRequest
+	nil,                           // 33: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 34: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 35: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 36: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 37: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 38: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 39: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
 	7,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
@@ -3677,7 +3799,7 @@ var file_mirror_proto_depIdxs = []int32{
 	4,  // 9: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
 	17, // 10: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
 	18, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	31, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	33, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
 	20, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
 	12, // 14: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
 	13, // 15: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
@@ -3689,12 +3811,12 @@ var file_mirror_proto_depIdxs = []int32{
 	12, // 21: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
 	13, // 22: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
 	14, // 23: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	32, // 24: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	33, // 25: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	34, // 26: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	35, // 27: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	36, // 28: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	37, // 29: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	34, // 24: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	35, // 25: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	36, // 26: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	37, // 27: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	38, // 28: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	39, // 29: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
 	14, // 30: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
 	3,  // 31: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
 	15, // 32: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
@@ -3706,20 +3828,22 @@ var file_mirror_proto_depIdxs = []int32{
 	18, // 38: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
 	6,  // 39: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
 	21, // 40: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	24, // 41: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	26, // 42: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	27, // 43: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	28, // 44: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	30, // 45: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	8,  // 46: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	22, // 47: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	25, // 48: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	14, // 49: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	14, // 50: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	29, // 51: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	14, // 52: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	46, // [46:53] is the sub-list for method output_type
-	39, // [39:46] is the sub-list for method input_type
+	26, // 41: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	28, // 42: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	29, // 43: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	22, // 44: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	30, // 45: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	32, // 46: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	8,  // 47: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	24, // 48: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	27, // 49: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	14, // 50: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	14, // 51: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	23, // 52: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	31, // 53: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	14, // 54: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	47, // [47:55] is the sub-list for method output_type
+	39, // [39:47] is the sub-list for method input_type
 	39, // [39:39] is the sub-list for extension type_name
 	39, // [39:39] is the sub-list for extension extendee
 	0,  // [0:39] is the sub-list for field type_name
@@ -3730,14 +3854,14 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
-	file_mirror_proto_msgTypes[24].OneofWrappers = []any{}
+	file_mirror_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

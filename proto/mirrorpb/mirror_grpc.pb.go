@@ -26,6 +26,7 @@ const (
 	Mirrors_List_FullMethodName    = "/dfs.mirror.v1.Mirrors/List"
 	Mirrors_Add_FullMethodName     = "/dfs.mirror.v1.Mirrors/Add"
 	Mirrors_Control_FullMethodName = "/dfs.mirror.v1.Mirrors/Control"
+	Mirrors_Grants_FullMethodName  = "/dfs.mirror.v1.Mirrors/Grants"
 	Mirrors_Claim_FullMethodName   = "/dfs.mirror.v1.Mirrors/Claim"
 	Mirrors_Report_FullMethodName  = "/dfs.mirror.v1.Mirrors/Report"
 )
@@ -44,6 +45,8 @@ type MirrorsClient interface {
 	// Add defines a copy, or changes the plan of the one with the same folder and place.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*Copy, error)
 	Control(ctx context.Context, in *ControlRequest, opts ...grpc.CallOption) (*Copy, error)
+	// Grants lists the folders below one to which mounts, S3 keys or buckets are limited.
+	Grants(ctx context.Context, in *GrantsRequest, opts ...grpc.CallOption) (*GrantsReply, error)
 	// Claim makes a session the only worker of a copy, for as long as the session lives.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimReply, error)
 	// Report stores what the worker has done.
@@ -108,6 +111,16 @@ func (c *mirrorsClient) Control(ctx context.Context, in *ControlRequest, opts ..
 	return out, nil
 }
 
+func (c *mirrorsClient) Grants(ctx context.Context, in *GrantsRequest, opts ...grpc.CallOption) (*GrantsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GrantsReply)
+	err := c.cc.Invoke(ctx, Mirrors_Grants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *mirrorsClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimReply)
@@ -142,6 +155,8 @@ type MirrorsServer interface {
 	// Add defines a copy, or changes the plan of the one with the same folder and place.
 	Add(context.Context, *AddRequest) (*Copy, error)
 	Control(context.Context, *ControlRequest) (*Copy, error)
+	// Grants lists the folders below one to which mounts, S3 keys or buckets are limited.
+	Grants(context.Context, *GrantsRequest) (*GrantsReply, error)
 	// Claim makes a session the only worker of a copy, for as long as the session lives.
 	Claim(context.Context, *ClaimRequest) (*ClaimReply, error)
 	// Report stores what the worker has done.
@@ -170,6 +185,9 @@ func (UnimplementedMirrorsServer) Add(context.Context, *AddRequest) (*Copy, erro
 }
 func (UnimplementedMirrorsServer) Control(context.Context, *ControlRequest) (*Copy, error) {
 	return nil, status.Error(codes.Unimplemented, "method Control not implemented")
+}
+func (UnimplementedMirrorsServer) Grants(context.Context, *GrantsRequest) (*GrantsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Grants not implemented")
 }
 func (UnimplementedMirrorsServer) Claim(context.Context, *ClaimRequest) (*ClaimReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Claim not implemented")
@@ -288,6 +306,24 @@ func _Mirrors_Control_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Mirrors_Grants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MirrorsServer).Grants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Mirrors_Grants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MirrorsServer).Grants(ctx, req.(*GrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Mirrors_Claim_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimRequest)
 	if err := dec(in); err != nil {
@@ -350,6 +386,10 @@ var Mirrors_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Control",
 			Handler:    _Mirrors_Control_Handler,
+		},
+		{
+			MethodName: "Grants",
+			Handler:    _Mirrors_Grants_Handler,
 		},
 		{
 			MethodName: "Claim",

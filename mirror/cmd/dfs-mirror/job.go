@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/client"
 	"dfs/internal/adminclient"
@@ -80,12 +81,12 @@ func serve(verb string) error {
 }
 
 func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
-	done, err := ingest.Restore(ctx, fs, job, tell)
+	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
+	defer admin.Close()
+	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino) (func(*dfs.Attr) bool, error) { return settings.Granted(ctx, admin, top) }, tell)
 	if err != nil || len(done.Settings) == 0 {
 		return err
 	}
-	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
-	defer admin.Close()
 	encoded, buckets := settings.BlockPublic(done.Settings)
 	if len(buckets) > 0 {
 		tell(transfer.Event{Note: fmt.Sprintf("the buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block'", buckets)})

@@ -110,7 +110,7 @@ func viewOf(c *mirrorpb.Copy) copyView {
 	note(len(v.Exclude) > 0, fmt.Sprintf("the copy lacks what it excludes: %q", v.Exclude))
 	note(s.VerifyError != "", "the last verification has no result: "+s.VerifyError)
 	note(s.Base.GetUnflushed(), "the copy may lack the last changes of a mount that did not write back in time")
-	note(s.Spared != 0 && c.NeedsWorker(), "a round has replaced a quarter of the bytes; the snapshot from before stays until 'dfs mirror accept'")
+	note(len(s.Spared) > 0 && c.NeedsWorker(), "a round has replaced a quarter of the bytes; the snapshots before the first 20 and the last 20 such rounds stay until 'dfs mirror accept'")
 	return v
 }
 

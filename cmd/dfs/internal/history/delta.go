@@ -84,6 +84,9 @@ func (d *differ) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if from.Name != d.since { // a time seldom has a snapshot, and the first one of a day lacks the changes before it
+		fmt.Fprintf(d.cmd.ErrOrStderr(), "note: only the changes since the snapshot %s\n", snapshotText(from))
+	}
 	var to *adminpb.Snapshot
 	if d.until != "" {
 		to, err = pickSnapshot(list, d.until, false)

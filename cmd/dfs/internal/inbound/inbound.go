@@ -79,6 +79,7 @@ with 1.
 	f.StringVar(&o.job.ID, "id", "", "take the backup with this id, as 'restic snapshots' shows it")
 	f.StringVar(&of, "of", "", "the folder that was backed up, if the repository has several; HOST:FOLDER for several clusters")
 	f.BoolVar(&o.job.Settings, "settings", false, "set the old policies, quotas, schedules and buckets also if TARGET is not empty")
+	f.BoolVar(&o.job.NewReaders, "allow-new-readers", false, "restore even if that gives files to somebody who cannot reach them today")
 	f.StringVar(&only, "only", "", "restore only this folder of the backup, without quotas, schedules and buckets")
 	return cmd
 }

@@ -1,0 +1,79 @@
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/meta"
+	"dfs/meta/certs"
+	"dfs/meta/delta"
+	"dfs/meta/keys"
+	"dfs/meta/row"
+	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
+)
+
+// A copy carries the permissions within its tree. This file tells it what else decides who can read a file.
+
+// addGates says whom a folder, and those above it, keep out.
+func addGates(v meta.View, folder dfs.Ino, out *mirrorpb.HoldReply) error {
+	top, err := v.Latest(folder)
+	if top.Inode == nil || err != nil {
+		return err
+	}
+	above, err := top.Ancestors(dfs.RootIno, v.Latest)
+	closed := func(f meta.Version) bool {
+		acl, failure := f.Rows.ACLBytes(f.Inode, dfs.XattrAccessACL)
+		err = cmp.Or(err, failure)
+		return !access.Gate{Attr: f.Attr, ACL: acl}.AdmitsAll(access.Exec)
+	}
+	out.Closed, out.ClosedAbove = closed(top), slices.ContainsFunc(above, closed)
+	out.Private, out.PrivateAbove = top.Mode&0o011 == 0, slices.ContainsFunc(above, func(f meta.Version) bool { return f.Mode&0o001 == 0 })
+	return err
+}
+
+// grants is for a copy that matches folders by their names. It could fill one tenant's folder with the files of another.
+func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *mirrorpb.GrantsReply, _ error) {
+	err := l.group.ReadLong(ctx, func(v meta.View) error {
+		out = &mirrorpb.GrantsReply{}
+		paths := delta.Paths(v, dfs.Ino(req.Top), ctx.Err)
+		add := func(folder dfs.Ino, isArea bool) error {
+			p, err := paths(folder)
+			counts := len(p) > 1
+			if counts && isArea {
+				counts, err = certs.NeedBorder(v, folder)
+			}
+			if counts {
+				out.Folders, out.Example = append(out.Folders, uint64(folder)), []byte(p)
+			}
+			return err
+		}
+		addRoot := func(folder uint64, was []byte) error {
+			now, pathErr := keys.PathOf(v, dfs.Ino(folder), string(was))
+			at, err := v.Walk(dfs.RootIno, now)
+			if err = cmp.Or(pathErr, err); err != nil || !at.IsDir() || at.Ino.IsHidden() {
+				return meta.FailureOf(err)
+			}
+			return add(at.Ino, false)
+		}
+		key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
+		return cmp.Or(v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
+			return true, add(dfs.Ino(row.Number(k, 0)), true)
+		}), v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
+			return true, cmp.Or(proto.Unmarshal(e.Value, key), addRoot(key.GetActor().GetFolder(), key.GetActor().GetPath()))
+		}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
+			return true, cmp.Or(proto.Unmarshal(e.Value, bucket), addRoot(bucket.GetFolder(), bucket.GetPath()))
+		}))
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(out.Folders)
+	out.Folders = slices.Compact(out.Folders)
+	return out, nil
+}
