@@ -74,7 +74,7 @@ func (o *Publish) stamp(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
 
 // removeVersion is the only way in which a version with a lock can end.
 func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key, current *row.Inode) (Reply, error) {
-	p, err := k.Pick(o.Pick.Version, current, r.Cred.UID, tx.inode)
+	p, err := k.Pick(o.Pick.Version, current, k.Remover(r.Cred.UID), tx.inode)
 	if err != nil {
 		return Reply{}, err
 	}

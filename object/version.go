@@ -112,3 +112,9 @@ func (l Lock) MayRetain(next Lock, p Pick) error {
 	}
 	return l.MayRemove(p)
 }
+
+// RulesSum identifies the lifecycle rules among the settings of a bucket.
+func RulesSum(settings map[string][]byte) []byte {
+	sum := sha256.Sum256(settings[LifecycleSetting])
+	return sum[:16]
+}

@@ -106,6 +106,13 @@ func (b Bucket) ByACL() Bucket {
 	return b
 }
 
+// ByRules returns the bucket for the lifecycle rules of its entry. Its removals fail with object.Unmet once those are replaced.
+func (b Bucket) ByRules(entry *metapb.Bucket) Bucket {
+	b.scope = proto.CloneOf(b.scope)
+	b.scope.RulesOf, b.scope.RulesSum = entry.Name, object.RulesSum(entry.Settings)
+	return b
+}
+
 // CopiedTo returns the bucket as the source of a copy. The key is empty if the copy goes to another bucket.
 func (b Bucket) CopiedTo(key string) Bucket {
 	b.copyTo = append([]byte{}, key...)

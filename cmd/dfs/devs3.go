@@ -111,7 +111,7 @@ func (d *dev) rootKey(ctx context.Context, g *global, file string) (*metapb.Acce
 	case old.Id != "" && s == nil:
 		return nil, fmt.Errorf("%s has lost its secret: run 'dfs s3 key remove %s', and start again", file, devKey)
 	}
-	if old.Id != "" {
+	if key.Policy = old.Policy; old.Id != "" {
 		err = g.removeKey(ctx, &metapb.AccessKey{Id: old.Id})
 	}
 	if err == nil {

@@ -60,6 +60,9 @@ It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGI
 			if err := s.readVariables(); err != nil {
 				return err
 			}
+			if machine.Exists(filepath.Join(o.dir, ".minio.sys")) {
+				return cli.Usagef("%s has the data of MinIO, which dfs cannot read: name an empty folder, and copy each bucket with 'dfs import'", o.dir)
+			}
 			for machine.Exists(filepath.Join(o.dir, fmt.Sprint("chunk-", o.chunks+1))) { // the folder is one of `dfs dev`
 				o.chunks++
 			}

@@ -23,6 +23,7 @@ type Scope struct {
 	Uploads  bool   // the keys are those of the bucket's folder of uploads
 	Guest    bool   // a policy lets the caller act as this user, as long as the user owns the folder
 	ByACL    bool   // only an ACL of S3 lets the caller in, so a folder must let others in too
+	ByRules  bool   // lifecycle rules act. They see the versions from deleted private folders too, which else only root could remove
 
 	Folder, HomeFolder dfs.Ino // which had those paths, and may have moved; 0: only the path counts
 }
@@ -38,11 +39,15 @@ type Bucket struct {
 	top    *row.Inode
 	parent *row.Inode // nil: the bucket is the root
 	slot   dfs.Slot   // of the snapshot; 0: none
+	viewer uint32     // for versions.Key.Admits
 }
 
 // Open opens a bucket. It fails with ENXIO if the path leads to no folder. The result is never nil.
 func Open(v meta.View, s *Scope) (*Bucket, error) {
 	k := &Bucket{today: v, KeyReader: meta.KeyReader{V: v, Cred: &s.Cred, Uploads: s.Uploads, ByACL: s.ByACL}}
+	if !s.ByRules {
+		k.viewer = s.Cred.UID
+	}
 	k.Inode = func(ino dfs.Ino) (*row.Inode, error) {
 		in, err := k.V.InodeRow(ino)
 		if k.slot == 0 || in != nil && in.IsDir() { // a folder that is closed today is closed in snapshots too

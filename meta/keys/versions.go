@@ -40,7 +40,7 @@ func (k *Bucket) Pick(w *Way, id object.VersionID) (p versions.Picked, lostGate 
 	if key == nil {
 		return p, false, orVerdict(err, dfs.ENOENT)
 	}
-	if p, err = key.Pick(id, current, k.Cred.UID, k.Inode); id == 0 && p.In != nil { // a mount has hidden the file from S3
+	if p, err = key.Pick(id, current, k.viewer, k.Inode); id == 0 && p.In != nil { // a mount has hidden the file from S3
 		return versions.Picked{}, false, dfs.ENOENT
 	}
 	return p, p.Old != nil && key.LostGate(p.Old), err
@@ -147,7 +147,7 @@ func (l *versionLister) peek() (_ *Listed, err error) {
 		switch common := l.common(o.Key); {
 		case l.at == nil:
 			l.jump(l.folder + "\xff")
-		case !l.at.Admits(o, l.Cred.UID) || l.ByACL && l.at.LostGate(o):
+		case !l.at.Admits(o, l.viewer) || l.ByACL && l.at.LostGate(o):
 			l.hidden, l.rows = o.Key, l.rows[1:]
 		case common != "":
 			return &Listed{Key: common}, nil

@@ -86,7 +86,7 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 		now.Settings, now.Nonce, now.Revision = b.Settings, b.Nonce, e.Revision+1
 		return revised(e, now)
 	})
-	if err == nil && changed != nil {
+	if l.awaitExpiry(); err == nil && changed != nil {
 		err = l.noteServed(ctx, changed, !req.Remove)
 	}
 	if rpc.Identity(ctx).Role != auth.S3 { // users of a gateway could push all other events out of the log

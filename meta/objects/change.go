@@ -80,6 +80,9 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 	} else {
 		err = b.prepareWhole(ctx)
 	}
+	if err == nil {
+		err = b.holdRules(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

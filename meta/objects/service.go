@@ -49,6 +49,7 @@ type Leader struct {
 	marking  singleflight.Group // by the folder of a bucket
 	moves    wait.Kick          // a request has met a folder that has moved
 	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch
+	expiring turn.RWMutex       // see holdRules
 }
 
 // Lead returns the Leader of a term.
@@ -83,7 +84,7 @@ func (l *Leader) scope(session uint64, p *metapb.Scope) (*keys.Scope, error) {
 		Cred: l.cfg.Cred(session, p.GetActor().GetCred()), Path: string(p.GetPath()), Home: string(p.GetActor().GetPath()), Snapshot: p.GetSnapshot(),
 		Uploads: p.GetUploads(), Guest: p.GetGuest(), ByACL: p.GetByAcl(), KeyMade: p.GetKeyMade(), Folder: dfs.Ino(p.GetFolder()), HomeFolder: dfs.Ino(p.GetActor().GetFolder()),
 	}
-	s.Cred.Checked = false
+	s.Cred.Checked, s.ByRules = false, p.GetRulesOf() != ""
 	return s, cmp.Or(group.Bound("groups", len(s.Cred.Groups), groupsMax), group.Bound("bytes of a path", max(len(s.Path), len(s.Home), len(s.Snapshot)), dfs.PathMax))
 }
 

@@ -75,3 +75,11 @@ func (k *Key) LostGate(o *row.OldVersion) bool {
 func (k *Key) Admits(o *row.OldVersion, uid uint32) bool {
 	return uid == 0 || uid == o.UID || !k.LostGate(o)
 }
+
+// Remover returns as whom a removal looks for its version. Lifecycle rules act as the bucket's owner, and the leader stops that user's own requests.
+func (k *Key) Remover(uid uint32) uint32 {
+	if uid == k.owner {
+		return 0
+	}
+	return uid
+}

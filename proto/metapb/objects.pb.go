@@ -159,12 +159,14 @@ type Scope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Actor         *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
 	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`               // empty: the present
-	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`                // the keys are those of the bucket's folder of uploads
-	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`                    // EACCES unless the actor owns the bucket's folder
-	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"`       // EACCES at a folder whose mode keeps others out
-	KeyMade       int64                  `protobuf:"varint,7,opt,name=key_made,json=keyMade,proto3" json:"key_made,omitempty"` // with snapshot: AccessKey.made of the caller
-	Folder        uint64                 `protobuf:"varint,8,opt,name=folder,proto3" json:"folder,omitempty"`                  // Bucket.folder
+	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                  // empty: the present
+	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`                   // the keys are those of the bucket's folder of uploads
+	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`                       // EACCES unless the actor owns the bucket's folder
+	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"`          // EACCES at a folder whose mode keeps others out
+	KeyMade       int64                  `protobuf:"varint,7,opt,name=key_made,json=keyMade,proto3" json:"key_made,omitempty"`    // with snapshot: AccessKey.made of the caller
+	Folder        uint64                 `protobuf:"varint,8,opt,name=folder,proto3" json:"folder,omitempty"`                     // Bucket.folder
+	RulesOf       string                 `protobuf:"bytes,9,opt,name=rules_of,json=rulesOf,proto3" json:"rules_of,omitempty"`     // the lifecycle rules of this bucket act, and no client
+	RulesSum      []byte                 `protobuf:"bytes,10,opt,name=rules_sum,json=rulesSum,proto3" json:"rules_sum,omitempty"` // object.RulesSum of those
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,20 @@ func (x *Scope) GetFolder() uint64 {
 		return x.Folder
 	}
 	return 0
+}
+
+func (x *Scope) GetRulesOf() string {
+	if x != nil {
+		return x.RulesOf
+	}
+	return ""
+}
+
+func (x *Scope) GetRulesSum() []byte {
+	if x != nil {
+		return x.RulesSum
+	}
+	return nil
 }
 
 type ObjectXattr struct {
@@ -2496,7 +2512,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04cred\x18\x01 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x14\n" +
 	"\x05umask\x18\x02 \x01(\rR\x05umask\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\fR\x04path\x12\x16\n" +
-	"\x06folder\x18\x04 \x01(\x04R\x06folder\"\xdb\x01\n" +
+	"\x06folder\x18\x04 \x01(\x04R\x06folder\"\x93\x02\n" +
 	"\x05Scope\x12(\n" +
 	"\x05actor\x18\x01 \x01(\v2\x12.dfs.meta.v1.ActorR\x05actor\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1a\n" +
@@ -2505,7 +2521,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x05guest\x18\x05 \x01(\bR\x05guest\x12\x15\n" +
 	"\x06by_acl\x18\x06 \x01(\bR\x05byAcl\x12\x19\n" +
 	"\bkey_made\x18\a \x01(\x03R\akeyMade\x12\x16\n" +
-	"\x06folder\x18\b \x01(\x04R\x06folder\"7\n" +
+	"\x06folder\x18\b \x01(\x04R\x06folder\x12\x19\n" +
+	"\brules_of\x18\t \x01(\tR\arulesOf\x12\x1b\n" +
+	"\trules_sum\x18\n" +
+	" \x01(\fR\brulesSum\"7\n" +
 	"\vObjectXattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\xc5\x01\n" +

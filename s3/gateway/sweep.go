@@ -114,7 +114,7 @@ func (s *sweep) checkRules() error {
 // concerns applies the filter. Tags that were set for earlier data remove nothing.
 func (s *sweep) concerns(k *metapb.ListedKey) bool {
 	return s.rule.Concerns(k.Key, int64(k.Size), sync.OnceValue(func() map[string]string {
-		o, err := s.bucket.FindVersion(s.ctx, k.Key, object.VersionID(k.Version), false)
+		o, err := s.bucket.ByRules(s.entry).FindVersion(s.ctx, k.Key, object.VersionID(k.Version), false)
 		if err != nil || uint64(o.Attr.Ino) != k.Ino || strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) {
 			return nil
 		}
@@ -159,7 +159,7 @@ func (s *sweep) oldVersions() error {
 		}
 		return []objects.Removal{versionRemoval(newest, 0)}
 	}
-	err := s.bucket.Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
+	err := s.bucket.ByRules(s.entry).Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
 		due := int64(math.MinInt64)
 		if markersDue, err = s.due(); err == nil && old != nil {
 			due, err = s.before(old.NoncurrentDays)
@@ -199,7 +199,7 @@ func (s *sweep) remove(list []objects.Removal) error {
 	if err := s.checkRules(); err != nil {
 		return err
 	}
-	for i, err := range s.bucket.Remove(s.ctx, list...) {
+	for i, err := range s.bucket.ByRules(s.entry).Remove(s.ctx, list...) {
 		switch {
 		case err == nil:
 			s.metrics.expired.Inc()

@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 
+	"dfs/client/objects"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -76,4 +78,18 @@ func TestRulesDeleteNoMoreThanTheirKey(t *testing.T) {
 	c := s.key(&metapb.AccessKey{Id: "some", Policy: []byte(`{"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": ["arn:aws:s3:::box", "arn:aws:s3:::box/own/*"]}]}`)}, 0, ".")
 	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
 	must(t, c.Put("box?lifecycle", rulesOf("<Prefix>own/</Prefix>"+afterOneDay)))
+}
+
+func TestRulesReachHiddenVersionsUntilTheyAreRemoved(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	ann := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "ann")
+	must(t, ann.Put("own", nil), ann.Put("own?versioning", versioningOf("Enabled")), s.tree.Mkdir("ann/own/p", 0o700), s.root.Put("own/p/k", nil), s.tree.Remove("ann/own/p/k"), s.tree.Remove("ann/own/p"))
+	shows(t, ann, "own?versions", "Key", "")
+	must(t, ann.Put("own?lifecycle", rulesOf(afterOneDay+"<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>")), s.sweepLater(), s.sweepLater())
+	shows(t, s.root, "own?versions", "Key", "")
+
+	entry, err := s.store.Named(t.Context(), "own")
+	must(t, err, ann.Put("own/k", nil), remove(ann, "own?lifecycle"))
+	refused(t, s.asRoot(entry).ByRules(entry).Remove(t.Context(), objects.Removal{Key: "k"})[0], object.Unmet.Error())
 }

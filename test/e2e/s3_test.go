@@ -261,12 +261,14 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	if kill(); ready() == nil {
 		t.Error("the health check passes without a server")
 	}
-	second, _ := start(s3Secret)
+	second, kill := start(s3Secret)
 	if text, err := second.Get("one/avatars/1"); string(text) != "text" || first.Put("two/k", nil) == nil {
 		t.Errorf("after a restart with a new secret: %q, %v", text, err)
 	}
 	command(t, dir, "sh", "-ec", `export DFS_MASTERS=$(cat masters); $0 s3 key policy dev addonly; $0 s3 key policy dev | grep ReplaceObject`, program)
-	if must(t, second.Put("two/k", nil)); second.Put("two/k", nil) == nil {
+	kill()
+	third, _ := start("the policy stays")
+	if must(t, third.Put("two/k", nil)); third.Put("two/k", nil) == nil {
 		t.Error("a key that may only add has replaced an object")
 	}
 }

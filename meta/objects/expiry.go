@@ -1,0 +1,36 @@
+package objects
+
+import (
+	"bytes"
+	"context"
+
+	"dfs/meta"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// holdRules refuses the removals of lifecycle rules that were replaced, and keeps the others in force until the batch ends.
+// So nothing expires after a client has removed its rule. All changes of such a request have one scope.
+func (b *batch) holdRules(ctx context.Context) error {
+	if len(b.scopes) == 0 || !b.scopes[0].ByRules {
+		return nil
+	}
+	b.expiring.RLock()
+	b.ends = append(b.ends, b.expiring.RUnlock)
+	return b.group.Read(ctx, func(v meta.View) error {
+		scope, now := b.req.Changes[0].Scope, &metapb.Bucket{}
+		_, err := entryOf(v, meta.BucketTable, scope.RulesOf, now)
+		if !bytes.Equal(scope.RulesSum, object.RulesSum(now.Settings)) {
+			for i := range b.commands {
+				b.commands[i].Op = &meta.Refuse{Errno: object.Unmet}
+			}
+		}
+		return err
+	})
+}
+
+// awaitExpiry waits for the removals that have seen the earlier rules.
+func (l *Leader) awaitExpiry() {
+	l.expiring.Lock()
+	defer l.expiring.Unlock()
+}
