@@ -3,12 +3,16 @@ package server
 import (
 	"context"
 	"errors"
+	"time"
 
 	"dfs/meta/rewrite"
 )
 
 // Mover moves the bytes of files.
 type Mover = rewrite.Mover
+
+// moverLinger is enough to find the next leader.
+const moverLinger = 2 * time.Second
 
 // openMover returns a mover for this cluster.
 func (s *Server) openMover(ctx context.Context) (Mover, error) {
@@ -19,7 +23,11 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	if err != nil {
 		return nil, err
 	}
-	mover, err := s.cfg.Mover(ctx, masters)
+	// If the term ends meanwhile, the session may exist already. Nobody would close it, and the next leader would hold all changes for it.
+	opening, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(moverLinger, cancel) })()
+	mover, err := s.cfg.Mover(opening, masters)
 	if err != nil {
 		return nil, err // callers close each mover that is not nil
 	}
