@@ -66,6 +66,9 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 		fs.life.Journaled.Store(false)
 		fs.life.Journal.Store(h.Journal)
 	}
+	if err := fs.link.InheritHistory(ctx); err != nil {
+		return nil, err
+	}
 	left, err := estate.Read(&fs.life, fs.link, &fs.files.losses, h.Pending)
 	if err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 
 	"dfs"
 	"dfs/client/internal/session"
-	"dfs/internal/era"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -15,8 +14,7 @@ import (
 
 // checkProgress notices that the masters have gone back.
 func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
-	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Start: era.Start{Nonce: r.StartNonce, Change: r.StartChange}, Change: r.LastChange}
-	if fs.link.Progress.RolledBack(now) {
+	if fs.link.SeesRollback(r) {
 		return fs.leaveHistory()
 	}
 	return nil
@@ -64,7 +62,7 @@ func (in *inode) checkHistory(s *session.Session, restored bool) error {
 }
 
 func (fs *FS) leaveHistory() error {
-	fs.link.Revoked.Store(&session.ErrOtherHistory)
+	fs.link.LeaveHistory()
 	fs.leases.Detach()
 	fs.kernel.InvalidateAll()
 	loseAllWrites(fs)

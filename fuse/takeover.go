@@ -173,7 +173,7 @@ func (fs *fileSystem) openEstate(ctx context.Context) (*client.Estate, error) {
 		j.Reset() // an older version has served the mount since, without the journal
 	}
 	estate, err := heir.OpenEstate(ctx, fs.client)
-	if errors.Is(err, journal.ErrVersion) {
+	if errors.Is(err, journal.ErrVersion) || errors.Is(err, journal.ErrHistory) {
 		return nil, fmt.Errorf("%w: %w", ErrTakeover, err)
 	}
 	if err == nil && !fs.state.Mounted() {

@@ -44,19 +44,25 @@ const (
 // BytesFor returns the memory of a journal in which so many uncommitted bytes always fit. It repeats the layout for each DirtyMax.
 func BytesFor(dirty int64) int64 { return max((dirty+DirtyMax-1)/DirtyMax, 1) * Bytes }
 
+// ErrHistory says that the masters were rolled back behind what a journal refers to.
+var ErrHistory = errors.New("the journal is of a lost history")
+
 // Word names a number of the whole journal.
 type Word int
 
 // The words.
 const (
-	wordMagic   Word = iota
-	wordTurn         // counts the processes
-	wordMissing      // entries that have found no room
-	Session          // under which the changes were made
-	LeaseTerm        // of the leader that has granted their leases
-	NextSeq          // no request of the session had this number, or a higher one
-	Lost             // not 0: changes are lost, and no program has learnt of it
-	ValidUntil       // of the session's leases, by the clock of the machine; 0: unknown
+	wordMagic    Word = iota
+	wordTurn          // counts the processes
+	wordMissing       // entries that have found no room
+	Session           // under which the changes were made
+	LeaseTerm         // of the leader that has granted their leases
+	NextSeq           // no request of the session had this number, or a higher one
+	Lost              // not 0: changes are lost, and no program has learnt of it
+	ValidUntil        // of the session's leases, by the clock of the machine; 0: unknown
+	SeenRestores      // these three say how far the masters' history had come, so the next process notices a rollback
+	SeenStart
+	SeenChange
 
 	wordSlots Word = 32 // and on, by class: no slot from this one on is in use
 )

@@ -9,14 +9,19 @@ type Progress struct {
 	Change   uint64 // the index of the last change; 0: not known
 }
 
-// Watch lets a client notice a rollback. It is safe for concurrent use.
-type Watch struct{ seen atomic.Pointer[Progress] }
+// Lacks reports whether the masters have started on less than an earlier heartbeat has shown. A restore does that on purpose,
+// and gives out no number twice.
+func (now *Progress) Lacks(was *Progress) bool {
+	return now.Restores == was.Restores && now.Start.Nonce != 0 && now.Start.Nonce != was.Start.Nonce && now.Start.Change < was.Change
+}
 
-// RolledBack notes a heartbeat. It reports whether the masters have started on less than an earlier one has shown. A restore
-// does that on purpose, and gives out no number twice.
+// Watch lets a client notice a rollback. It is safe for concurrent use.
+type Watch struct{ seen, last atomic.Pointer[Progress] }
+
+// RolledBack notes a heartbeat, and reports whether it lacks what an earlier one has shown.
 func (w *Watch) RolledBack(now Progress) bool {
-	was := w.seen.Load()
-	if was != nil && now.Restores == was.Restores && now.Start.Nonce != 0 && now.Start.Nonce != was.Start.Nonce && now.Start.Change < was.Change {
+	w.last.Store(&now)
+	if was := w.seen.Load(); was != nil && now.Lacks(was) {
 		return true
 	}
 	if now.Change != 0 {
@@ -24,3 +29,6 @@ func (w *Watch) RolledBack(now Progress) bool {
 	}
 	return false
 }
+
+// Last returns the last heartbeat, or nil.
+func (w *Watch) Last() *Progress { return w.last.Load() }

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/client"
+	mountjournal "dfs/client/journal"
 	"dfs/internal/disk"
 	"dfs/meta/masterdir"
 	metaserver "dfs/meta/server"
@@ -307,6 +308,30 @@ func TestMountOutlivesARestartButNoRollback(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		if _, err := u.fs.GetAttr(t.Context(), dfs.RootIno); !errors.Is(err, dfs.ESTALE) {
+			t.Errorf("after the rollback: %v", err)
+		}
+	})
+}
+
+func TestNextProcessOfAMountOutlivesARestartButNoRollback(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		swap, s := c.copyAll(), newSuccession(t, c)
+		dies := func(name string, between func()) {
+			s.writeFile(name, content(1, 100))
+			time.Sleep(3 * time.Second)
+			s.fs.Abandon()
+			c.whileOff(c.daemonNames(), between)
+			time.Sleep(10 * time.Second)
+		}
+		dies("/a", func() {})
+		s.next(nil)()
+		dies("/b", swap)
+		cfg := c.clientConfig(healthyTimeout)
+		cfg.Journal = mountjournal.New(s.mem, func([]byte) {})
+		heir, err := client.Dial(t.Context(), cfg)
+		c.ok(err)
+		defer heir.Abandon()
+		if _, err := heir.OpenEstate(t.Context()); !errors.Is(err, dfs.ESTALE) {
 			t.Errorf("after the rollback: %v", err)
 		}
 	})

@@ -44,7 +44,7 @@ type Link struct {
 	BeatAt    atomic.Int64  // the time before the last heartbeat that was answered
 	Asked     atomic.Uint64 // counts requests that change nothing
 	skew      skew.Skew
-	Progress  era.Watch
+	progress  era.Watch
 
 	renewMu sync.Mutex
 	renewal *renewal // under way; nil: there is none
