@@ -81,7 +81,9 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 			return errAnew
 		}
 		if s.Torn && d.Based() { // by other records than these
-			if err := w.rollBack(ctx, proto.CloneOf(s)); err != nil {
+			if err := w.rollBack(ctx, proto.CloneOf(s)); errors.Is(err, snapshot.ErrLacks) { // after a purge here
+				return fmt.Errorf("%w: %w", tree.ErrBase, err)
+			} else if err != nil {
 				return err
 			}
 			interrupted = false

@@ -189,3 +189,14 @@ func TestBackupOfAMovedFolderGetsItsNewPath(t *testing.T) {
 		}
 	})
 }
+
+func TestRejoinAfterAPurgeReadsEverything(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		check(source.fs.Unlink(t.Context(), root, dfs.Ino(source.top), "small"))
+		must(callAdmin(t.Context(), source.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/small")}}))
+		target.promote(id)
+		back := source.follow(target, true, 0)
+		source.has(source.now(back).Snapshot, target.tree(0))
+		source.promote(back)
+	})
+}

@@ -27,6 +27,9 @@ const (
 
 var errImpossible = errors.New("the source has sent an impossible delta")
 
+// ErrLacks says that the second snapshot has a name without its file.
+var ErrLacks = errors.New("the snapshot lacks")
+
 // Delta is a delta whose first page has come.
 type Delta struct {
 	pages Pages
@@ -156,7 +159,7 @@ func (b *builder) take(ctx context.Context, c *mirrorpb.Change) error {
 	case depth == 0 && c.Kind != mirrorpb.Change_ENTER || depth > tree.DepthMax:
 		return errImpossible
 	case c.Kind == mirrorpb.Change_UNKNOWN:
-		return fmt.Errorf("the snapshot lacks %q: it was purged, or is a hard link into another subvolume; --exclude leaves it out", b.path(string(c.Name)))
+		return fmt.Errorf("%w %q: it was purged, or is a hard link into another subvolume; --exclude leaves it out", ErrLacks, b.path(string(c.Name)))
 	case c.Kind == mirrorpb.Change_LEAVE:
 		if b.entered = b.entered[:depth-1]; b.shown < depth {
 			return nil
