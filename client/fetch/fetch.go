@@ -60,10 +60,10 @@ func (fr *Fetcher) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []
 		if (s.Host == "" || s.Host != fr.cfg.Host) && !fr.direct.here(id) {
 			src.rank += 100
 		}
-		if fr.health.slow(id, now) {
+		if fr.healthOf(chunk).slow(id, now) {
 			src.rank += rankSlow
 		}
-		if fr.health.demoted(id, now) {
+		if fr.healthOf(chunk).demoted(id, now) {
 			src.rank += rankFailed
 		}
 		if s.State != dfs.ServerUp && s.State != dfs.ServerDrain {
@@ -230,10 +230,10 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 	defer cancel()
 	r := &race{fr: fr, e: e, from: from, to: to, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
 	first := make(chan struct{}) // closed when the first runner has ended
-	bound := fr.health.hedge(all, 1, to-from, time.Now())
+	bound := fr.healthOf(e.Chunk).hedge(all, 1, to-from, time.Now())
 	hedge := time.AfterFunc(bound, func() {
 		if r.hedged.CompareAndSwap(0, 1) { // else the first runner has ended
-			if fr.health.mayHedge() || elapsed(first, hedgeMax-bound) {
+			if fr.healthOf(e.Chunk).mayHedge() || elapsed(first, hedgeMax-bound) {
 				r.run(ctx)
 			}
 			r.done <- struct{}{}
@@ -358,9 +358,9 @@ func (fr *Fetcher) request(ctx context.Context, src source, e dfs.FileExtent, re
 	if err != nil {
 		fr.cfg.Peers.Suspect(reach.Peer{Server: src.server})
 		if now := time.Now(); ctx.Err() == nil {
-			fr.health.failed(src.server, now)
+			fr.healthOf(e.Chunk).failed(src.server, now)
 		} else { // another runner has the result
-			fr.health.gaveUp(src.server, to-from, now.Sub(start), now)
+			fr.healthOf(e.Chunk).gaveUp(src.server, to-from, now.Sub(start), now)
 		}
 		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
 	}
@@ -372,7 +372,7 @@ func (fr *Fetcher) request(ctx context.Context, src source, e dfs.FileExtent, re
 	}
 	now := time.Now()
 	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
-	fr.health.answered(src.server, to-from, now.Sub(start), now)
+	fr.healthOf(e.Chunk).answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
 	fr.count(e.Ino, data)
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {

@@ -60,7 +60,7 @@ type Fetcher struct {
 	wg     sync.WaitGroup
 	cache  *cache.Cache
 	direct *direct
-	health *health
+	health [dfs.ClassesMax]*health
 	aside  atomic.Int64 // fetches in the background
 	flow   flow
 	packed Streams[dfs.ChunkID]
@@ -75,7 +75,10 @@ type Fetcher struct {
 
 // New returns a Fetcher whose work in the background ends with ctx.
 func New(ctx context.Context, cfg Config) *Fetcher {
-	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cfg.Cache, health: newHealth()}
+	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cfg.Cache}
+	for c := range fr.health {
+		fr.health[c] = newHealth()
+	}
 	if fr.cache == nil {
 		fr.cache = cache.New(cfg.CacheBytes, rpc.Free)
 	}

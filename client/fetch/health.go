@@ -55,6 +55,9 @@ func newHealth() *health {
 	return &health{servers: map[dfs.NodeID]*serverHealth{}, hedges: hedgeBurst}
 }
 
+// healthOf returns that of a chunk's class of servers. Beside SSDs, all hard disks would count as slow, and a sick one as usual.
+func (fr *Fetcher) healthOf(c dfs.ChunkID) *health { return fr.health[c.Layout().Class()] }
+
 func sizeClass(bytes int) int {
 	return min((bits.Len(uint(max(bytes-1, 0)>>16))+1)/2, sizeClasses-1)
 }

@@ -68,3 +68,16 @@ func TestHedgesAreFew(t *testing.T) {
 		t.Error("a large read took longer than a small one")
 	}
 }
+
+func TestServersAreSlowWithinTheirClass(t *testing.T) {
+	fr, now := New(t.Context(), Config{}), time.Unix(1000, 0)
+	ssd, hdd := fr.healthOf(dfs.MakeChunkID(dfs.DefaultLayout, 1)), fr.healthOf(dfs.MakeChunkID(dfs.DefaultLayout.On(1), 2))
+	for range slowAfter {
+		ssd.answered(1, 4096, time.Millisecond, now)
+		hdd.answered(2, 4096, 25*time.Millisecond, now)
+		hdd.answered(3, 4096, time.Second, now)
+	}
+	if hdd.slow(2, now) || !hdd.slow(3, now) {
+		t.Error("want only the sick hard disk to come last")
+	}
+}

@@ -23,7 +23,7 @@ func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.File
 	lo -= lo % dfs.PageBytes
 	hi = min((hi+dfs.PageBytes-1)&^(dfs.PageBytes-1), layout.FragmentLen(int(e.RecordLen)))
 	all := fr.sources(m, e.Chunk, 0)
-	bound := fr.health.hedge(all, layout.Data(), hi-lo, time.Now())
+	bound := fr.healthOf(e.Chunk).hedge(all, layout.Data(), hi-lo, time.Now())
 	p := &pieces{fr: fr, e: e, want: want, lo: lo, hi: hi, got: make([][]byte, layout.Width()), answers: make(chan piece, len(all)), left: all}
 	defer p.close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -31,7 +31,7 @@ func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.File
 	if i := slices.IndexFunc(all, func(s source) bool { return s.position == want }); i >= 0 {
 		src := all[i]
 		p.left = slices.Delete(all, i, i+1)
-		if src.rank < rankSlow || src.rank < rankFailed && !fr.health.outrun(src, p.left, layout.Data(), hi-lo, time.Now()) {
+		if src.rank < rankSlow || src.rank < rankFailed && !fr.healthOf(e.Chunk).outrun(src, p.left, layout.Data(), hi-lo, time.Now()) {
 			p.direct = true
 			p.ask(ctx, src)
 		} else {
@@ -55,7 +55,7 @@ func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.File
 				return p.result()
 			}
 		case <-t.C:
-			if wait < hedgeMax && !fr.health.mayHedge() {
+			if wait < hedgeMax && !fr.healthOf(e.Chunk).mayHedge() {
 				t.Reset(hedgeMax - wait)
 				wait = hedgeMax
 				continue
