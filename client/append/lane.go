@@ -106,6 +106,7 @@ func (a *Appender) switchLocked(s *stream, n int, free func(*lane) bool) {
 	}
 	if (best == nil || best.backlog() > 0) && len(q.lanes) < n {
 		best = a.addLaneLocked(q)
+		a.stats.Lanes++
 	}
 	if best != nil {
 		s.lane, s.left = best, turnBytes

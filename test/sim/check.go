@@ -128,6 +128,9 @@ func (c *cluster) left(v meta.View) error {
 func complete(m *dfs.ClusterMap, chunks []meta.Chunk) error {
 	for _, k := range chunks {
 		home := m.Home[k.ID.PG(m.Buckets)]
+		if slices.ContainsFunc(home, func(id dfs.NodeID) bool { return id != 0 && m.Server(id).Class != k.ID.Layout().Class() }) {
+			return fmt.Errorf("chunk %v lies on a server of another class", k.ID)
+		}
 		if k.Live == 0 || !k.Sealed {
 			return fmt.Errorf("chunk %v: %d live bytes, sealed %v", k.ID, k.Live, k.Sealed)
 		}

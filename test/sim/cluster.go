@@ -45,10 +45,11 @@ const (
 
 // daemon is a server on a host of its own.
 type daemon struct {
-	name string // of the host too
-	addr string
-	zone string
-	disk *disk.Mem
+	name  string // of the host too
+	addr  string
+	zone  string
+	class string
+	disk  *disk.Mem
 
 	master *metaserver.Server  // nil: it does not run, or is a chunk server
 	chunk  *chunkserver.Server // nil: it does not run, or is a master
@@ -126,11 +127,17 @@ func (c *cluster) servers() []*daemon {
 }
 
 // newServer makes a chunk server, without starting it.
-func (c *cluster) newServer() *daemon {
+func (c *cluster) newServer() *daemon { return c.newServerOf("") }
+
+func (c *cluster) serversOf(class string) []*daemon {
+	return slices.DeleteFunc(c.servers(), func(d *daemon) bool { return d.class != class })
+}
+
+func (c *cluster) newServerOf(class string) *daemon {
 	c.memberMu.Lock()
 	defer c.memberMu.Unlock()
 	c.named++
-	d := &daemon{name: fmt.Sprintf("chunk-%d", c.named), addr: fmt.Sprintf("chunk-%d:7500", c.named), disk: newDisk()}
+	d := &daemon{name: fmt.Sprintf("chunk-%d", c.named), addr: fmt.Sprintf("chunk-%d:7500", c.named), disk: newDisk(), class: class}
 	if c.zones > 0 {
 		d.zone = fmt.Sprint("zone-", c.named%c.zones)
 	}
@@ -245,7 +252,7 @@ func (c *cluster) startChunk(d *daemon, l net.Listener, t memberlist.Transport) 
 	}
 	return chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: d.name, Dirs: c.dirsOf(d), Now: c.clocks.of(d.name).wall, FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
-		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Zone: d.zone, Weight: 1, FilesMax: files,
+		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Zone: d.zone, Class: d.class, Weight: 1, FilesMax: files,
 		ReserveBytes: 1 << 20, ScrubEvery: scrubEvery, Version: "test", Token: c.security.token, Logger: c.logger.With("node", d.name),
 	})
 }
@@ -388,7 +395,11 @@ func (c *cluster) until(what string, bound, every time.Duration, fn func() error
 
 // dial makes a client on a host.
 func (c *cluster) dial(host string, session func()) (*client.FS, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), bootTimeout)
+	return c.dialUntil(context.Background(), host, session)
+}
+
+func (c *cluster) dialUntil(ctx context.Context, host string, session func()) (*client.FS, error) {
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	clocks := c.clocks.of(host)
 	keys, err := c.keysOf(ctx, host)

@@ -205,11 +205,11 @@ func (r *run) bring(f fault) {
 		}
 		c.setClock(rng, d.name, f.lasts)
 	case "join":
-		r.join()
+		r.join(d.class)
 	case "drain":
 		r.drain(d, nil, f.lasts)
 	case "replace":
-		if successor := r.join(); successor != nil {
+		if successor := r.join(d.class); successor != nil {
 			r.drain(d, successor, f.lasts+10*time.Second)
 		}
 	case "lose":

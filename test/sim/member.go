@@ -20,7 +20,7 @@ import (
 
 // Limits of what an admin does meanwhile.
 const (
-	serversMax = 7 // chunk servers at a time: more take long and show nothing new
+	serversMax = 7 // chunk servers of a class at a time: more take long and show nothing new
 	askTimeout = 10 * time.Second
 	askEvery   = time.Second
 
@@ -44,13 +44,13 @@ func (c *cluster) setServer(name string, change adminpb.SetServerRequest_Change,
 func unknown(err error) bool { return status.Code(err) == codes.NotFound }
 
 // join starts one more chunk server; nil when there are enough, or it is too late.
-func (r *run) join() *daemon {
+func (r *run) join(class string) *daemon {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ending || len(r.cluster.servers()) >= serversMax {
+	if r.ending || len(r.cluster.serversOf(class)) >= serversMax {
 		return nil
 	}
-	d := r.cluster.newServer()
+	d := r.cluster.newServerOf(class)
 	r.cluster.start(d)
 	return d
 }
@@ -60,12 +60,15 @@ func (r *run) join() *daemon {
 func (r *run) heeded() func() error {
 	c, next := r.cluster, time.Now()
 	return func() error {
-		err := c.healthy()
-		if err != nil && strings.Contains(err.Error(), "POLICY_UNSATISFIED") && time.Now().After(next) && len(c.servers()) < serversMax {
+		class, err := "", c.healthy()
+		if strings.Contains(fmt.Sprint(err), "class "+coldClass+" has") {
+			class = coldClass
+		}
+		if err != nil && strings.Contains(err.Error(), "POLICY_UNSATISFIED") && time.Now().After(next) && len(c.serversOf(class)) < serversMax {
 			next = time.Now().Add(drainTimeout)
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			c.start(c.newServer())
+			c.start(c.newServerOf(class))
 		}
 		return err
 	}
@@ -99,7 +102,7 @@ func (r *run) drain(d, successor *daemon, patience time.Duration) {
 	r.later(func() error {
 		if err := c.setServer(d.name, adminpb.SetServerRequest_REMOVE, ""); err != nil && !unknown(err) {
 			if time.Now().After(add) { // since then too few servers are left, or another admin has cancelled the drain
-				r.join()
+				r.join(d.class)
 				if err := c.setServer(d.name, adminpb.SetServerRequest_DRAIN, ""); err != nil {
 					r.logger.Info("a server is not drained again", "node", d.name, "err", err)
 				}
@@ -138,7 +141,7 @@ func (r *run) lose(rng *rand.Rand, d *daemon, patience time.Duration) {
 	d.lost = true
 	c.stop(rng, true, d)
 	r.mu.Unlock()
-	r.join()
+	r.join(d.class)
 	for end := time.Now().Add(patience); ; time.Sleep(askEvery) {
 		err := c.setServer(d.name, adminpb.SetServerRequest_REMOVE, "")
 		if err != nil && !unknown(err) && time.Now().Before(end) {

@@ -30,6 +30,7 @@ type run struct {
 	secured  bool          // the cluster has certificates
 	switches bool          // it gets them while the programs work
 	fills    bool          // all disks of chunk servers become full at once
+	classes  bool          // it has an archiver
 	groups   uint32        // placement groups at the start, which are split while the programs work; 0: the default
 	zones    int           // of the chunk servers; 0: none
 	rests    bool          // the leader packs small chunks as seldom as by default, so many of them stay
@@ -46,6 +47,7 @@ type run struct {
 	keeper     *keeper     // nil: the run has no snapshots, trash and quotas
 	controller *controller // nil: the run has no volumes
 	cloner     *cloner     // nil: the run has no clones and removals
+	archiver   *archiver   // nil: the run has one class of servers, and no aging
 	witness    *witness    // nil: the run is no bad day
 	cluster    *cluster
 	over       atomic.Bool
@@ -202,12 +204,18 @@ func (r *run) do(t *testing.T) {
 	if r.fork(20).IntN(4) > 0 {
 		r.groups = firstGroups
 	}
+	if r.classes {
+		r.disks = 3 // enough for several open chunks
+	}
 	r.model = newModel(r)
 	r.cluster = r.newCluster(masters, chunks, ttl)
 	r.cluster.net.weather(r.lag, 0)
 	defer r.cluster.close()
 	if !r.prepare(2 + rng.IntN(2)) {
 		return
+	}
+	if r.classes {
+		r.archiver = r.newArchiver()
 	}
 	if !r.switches && r.seed%2 == 1 {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
@@ -231,6 +239,9 @@ func (r *run) do(t *testing.T) {
 	if k := r.controller; k != nil {
 		defer r.endKeeper()
 		wg.Go(func() { k.work(r.began.Add(r.length)) })
+	}
+	if r.classes {
+		wg.Go(r.archiver.work)
 	}
 	for _, f := range r.faults {
 		wg.Go(func() {
@@ -346,6 +357,9 @@ func (r *run) end(rng *rand.Rand) {
 			!c.until("end of all jobs", healTimeout, askEvery, c.jobsDone) || !c.until("files kept as they should be", healTimeout, askEvery, r.keptAs) {
 			return
 		}
+	}
+	if r.classes {
+		r.archiver.end()
 	}
 	r.inspect()
 }

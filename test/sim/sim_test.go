@@ -24,6 +24,7 @@ var (
 	simSecured = flag.Bool("sim.secured", false, "clusters with certificates")
 	simSwitch  = flag.Bool("sim.switch", false, "clusters that get certificates and a new authority while programs work")
 	simFull    = flag.Bool("sim.full", false, "fill the disks of all chunk servers for half of each run")
+	simClasses = flag.Bool("sim.classes", false, "add a second class of servers, aging, and writes to several open chunks")
 	simLength  = flag.Duration("sim.length", 40*time.Second, "how long programs work, in virtual time")
 )
 
@@ -33,8 +34,9 @@ var fixed = []uint64{1, 2, 14, 20017, 400034, 400037, 500001, 500004, 1010809, 1
 // andMore is how many more seeds each test run has, from 100 on, with shorter runs.
 const (
 	andMore       = 10
-	andSecured    = 10 // of so many, one cluster has certificates: handshakes double the time of a run
-	andFull       = 4  // of so many, one fills all disks while its jobs run
+	andSecured    = 10  // of so many, one cluster has certificates: handshakes double the time of a run
+	andFull       = 4   // of so many, one fills all disks while its jobs run
+	classesSeed   = 102 // has classes and aging
 	andMoreLength = 20 * time.Second
 )
 
@@ -63,10 +65,11 @@ func TestSimulation(t *testing.T) {
 	for i, seed := range seeds {
 		t.Run(fmt.Sprintf("sim.seed=%d", seed), func(t *testing.T) {
 			switches := *simSwitch || !chosen && i == len(seeds)-2
-			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull}
+			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull, classes: *simClasses}
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
+				r.classes = r.classes || seed == classesSeed
 				r.fills = r.fills || seed%andFull == 1
 			}
 			if r.switches = switches; r.switches {
@@ -92,6 +95,9 @@ func TestSimulation(t *testing.T) {
 			})
 			if v := r.verdict(); v != "" {
 				t.Error(v)
+			}
+			if testing.Verbose() && r.archiver != nil {
+				t.Logf("the archiver opened %d more lanes", r.archiver.lanes)
 			}
 			if testing.Verbose() {
 				t.Logf("%d reads were held against the model", r.model.reads)
