@@ -68,6 +68,10 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		quota := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.top, BytesMax: new(int64(1 << 30))}
 		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, quota))
 		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := adminpb.NewClassesClient(conn).SetAging(ctx, &adminpb.SetAgingRequest{Folder: source.top, Policy: "copies=1", AfterSeconds: 1e6})
+			return err
+		}))
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}})
 			return err
 		}))
@@ -84,6 +88,13 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		if list := must(callAdmin(ctx, target.site, adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})).Quotas; len(list) != 1 || list[0].BytesMax != 1<<30 {
 			t.Errorf("quotas: %v", list)
 		}
+		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			r, err := adminpb.NewClassesClient(conn).AgingRules(ctx, &adminpb.AgingRulesRequest{})
+			if err == nil && (len(r.Rules) != 1 || r.Rules[0].Policy != "copies=1" || r.Rules[0].AfterSeconds != 1e6) {
+				t.Errorf("aging rules: %v", r)
+			}
+			return err
+		}))
 		check(target.edit("large", 1<<20, "back"))
 		back := source.follow(target, true, 0)
 		if s := source.await(back, "round", func(c *mirrorpb.Copy) bool { return c.State.Done.Rounds > 0 }).State; s.Last.Bytes != 4 {
