@@ -41,8 +41,8 @@
   {{- fail (printf "cluster.masterMemory is %v: want 1GiB or more" $cluster.masterMemory) }}
 {{- end }}
 {{- range $name, $policy := dict "cluster.policy" $cluster.policy "storageClass.parameters.policy" .Values.storageClass.parameters.policy }}
-  {{- if and $policy (not (regexMatch "(?i)^(copies=[1-5]|ec=([2-9]|1[0-6])\\+[1-4])$" (toString $policy | nospace))) }}
-    {{- fail (printf "%s is %v: want copies=1 to copies=5, or ec=2+1 to ec=16+4" $name $policy) }}
+  {{- if and $policy (not (regexMatch "(?i)^(copies=[1-5]|ec=([2-9]|1[0-6])\\+[1-4])(,on=[a-z][a-z0-9]{0,14})?$" (toString $policy | nospace))) }}
+    {{- fail (printf "%s is %v: want copies=1 to copies=5, or ec=2+1 to ec=16+4, and perhaps ,on=CLASS" $name $policy) }}
   {{- end }}
 {{- end }}
 

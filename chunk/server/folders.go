@@ -118,6 +118,10 @@ func (s *Server) openStore() (err error) {
 	}
 	table, _ := mountinfo.Read() // without it no type is known
 	warnOfFolders(s.logger, s.store.Dirs(), table)
+	s.cfg.encrypted = map[string]*bool{}
+	for _, dir := range s.store.Dirs() {
+		s.cfg.encrypted[dir] = machine.Encrypted(mountinfo.Resolve(dir), table)
+	}
 	b, err := json.Marshal(list)
 	if err == nil {
 		err = s.writeToAll(mountsFile, b)

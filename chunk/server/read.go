@@ -189,7 +189,7 @@ func (s *Server) Disks(_ context.Context, req *chunkpb.DisksRequest) (*chunkpb.D
 	}
 	out := &chunkpb.DisksReply{}
 	for _, d := range s.store.Disks() {
-		out.Disks = append(out.Disks, &chunkpb.DisksReply_Disk{Dir: []byte(d.Dir), State: d.State, TotalBytes: d.Total, FreeBytes: d.Free})
+		out.Disks = append(out.Disks, &chunkpb.DisksReply_Disk{Dir: []byte(d.Dir), State: d.State, TotalBytes: d.Total, FreeBytes: d.Free, Encrypted: s.cfg.encrypted[d.Dir]})
 	}
 	return out, nil
 }

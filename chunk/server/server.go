@@ -82,7 +82,8 @@ type Config struct {
 
 	Now func() time.Time // the wall clock; nil: the machine's
 
-	hanging []string // of Dirs: see CloseForRestart
+	hanging   []string         // of Dirs: see CloseForRestart
+	encrypted map[string]*bool // by data folder, as the start has found them; missing: unknown
 }
 
 // Server is a running chunk server.

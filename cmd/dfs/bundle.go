@@ -106,13 +106,17 @@ func (b bundle) addMachine(ctx context.Context) {
 		b.add("machine"+name, text, err)
 	}
 	b.addLog(ctx, "dfs-mount")
-	for _, s := range []machine.Service{machine.Master, machine.Chunk, machine.S3, machine.Mirror} {
+	logged := map[string]bool{}
+	for _, s := range machine.All() {
 		settings, err := machine.ReadVariables(s.Settings)
 		if len(settings) == 0 && err == nil {
 			continue
 		}
 		b.addJSON(s.Unit+"/settings.json", s.Public(settings), err)
-		b.addLog(ctx, s.Unit)
+		if !logged[s.Program()] {
+			logged[s.Program()] = true
+			b.addLog(ctx, s.Program())
+		}
 		if !s.HasPages() {
 			continue
 		}

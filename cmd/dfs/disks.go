@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
 
+	"dfs"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/text"
@@ -23,6 +25,9 @@ type diskView struct {
 	State  string `json:"state"`  // ok, full, read-only, hung, unreadable, unknown
 	Total  uint64 `json:"total_bytes"`
 	Free   uint64 `json:"free_bytes"` // above the reserve
+
+	Class     string `json:"class"`
+	Encrypted *bool  `json:"encrypted"` // by dm-crypt; null: unknown
 }
 
 func newDisks(g *global) *cobra.Command {
@@ -30,7 +35,7 @@ func newDisks(g *global) *cobra.Command {
 		Use:   "list",
 		Short: "List the data folders of all chunk servers, with their state",
 		Long: `A disk is ok, full, read-only, hung or unreadable. It is unknown when its server does not
-answer, or runs an older version.`,
+answer, or runs an older version. ENCRYPTED says whether it is on LUKS or plain dm-crypt.`,
 		Example: "  dfs disks list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,9 +43,13 @@ answer, or runs an older version.`,
 			if err != nil {
 				return err
 			}
-			t := command.Table{Columns: []string{"SERVER", "FOLDER", "STATE", "SIZE", "FREE"}}
+			t := command.Table{Columns: []string{"SERVER", "FOLDER", "STATE", "SIZE", "FREE", "CLASS", "ENCRYPTED"}}
 			for _, d := range v.Disks {
-				t.Rows = append(t.Rows, []string{d.Server, d.Folder, d.State, text.Bytes(d.Total), text.Bytes(d.Free)})
+				encrypted := "unknown"
+				if d.Encrypted != nil {
+					encrypted = yesOrNo(*d.Encrypted)
+				}
+				t.Rows = append(t.Rows, []string{d.Server, d.Folder, d.State, text.Bytes(d.Total), text.Bytes(d.Free), d.Class, encrypted})
 			}
 			return g.Emit(cmd, v, t, nil)
 		},
@@ -53,7 +62,7 @@ func (g *global) fetchDisks(ctx context.Context) (disksView, error) {
 	err := g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		r, err := c.Disks(ctx, &adminpb.DisksRequest{})
 		for _, d := range r.GetDisks() {
-			v.Disks = append(v.Disks, diskView{d.Server, string(d.Dir), d.State, d.TotalBytes, d.FreeBytes})
+			v.Disks = append(v.Disks, diskView{d.Server, string(d.Dir), d.State, d.TotalBytes, d.FreeBytes, cmp.Or(d.Class, dfs.DefaultClass), d.Encrypted})
 		}
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
@@ -32,7 +33,7 @@ stays down. An upgrade of the package runs this command.`,
 			if err := setup.NeedServices(); err != nil {
 				return err
 			}
-			return g.link().RestartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3, machine.Mirror}, cmd.OutOrStdout(), patience)
+			return g.link().RestartAll(cmd.Context(), machine.All(), cmd.OutOrStdout(), patience)
 		},
 	}
 	cmd.Flags().DurationVar(&patience, "wait", setup.RestartWait, "how long to wait before each restart, and after it")
@@ -82,6 +83,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 	for _, cmd := range []*cobra.Command{found, join} {
 		f := cmd.Flags()
 		f.StringArrayVar(&s.Disks, "disk", nil, "run a chunk server with this folder; give one for each disk")
+		classFlag(cmd, &s.Class, "class of these disks, such as hdd; run the command once for each class")
 		f.StringVar(&s.Mount, "mount", "", "mount the file system on this folder, now and at each boot")
 		f.BoolVar(&s.Setuid, "suid", false, "let setuid programs and devices work on the mount; root of each machine that mounts can then become root here")
 		f.StringVar(&s.Zone, "zone", "", "zone of the machine: room, rack or data centre")
@@ -114,13 +116,19 @@ func (g *global) link(masters ...string) *setup.Link {
 	}
 }
 
+func classFlag(cmd *cobra.Command, class *string, usage string) {
+	cmd.Flags().StringVar(class, "class", "", usage)
+	cli.Reads(cmd.Flags(), "class", dfs.ClassName)
+}
+
 func newSetupDisk(g *global) *cobra.Command {
+	var class string
 	var force bool
 	verb := func(name, short, long string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) *cobra.Command {
 		return &cobra.Command{
 			Use: name + " FOLDER", Short: short, Long: long, Example: "  dfs setup disk " + name + " /srv/disk2", Args: cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return g.link().ChangeDisks(cmd.Context(), cmd.OutOrStdout(), args[0], change)
+				return g.link().ChangeDisks(cmd.Context(), cmd.OutOrStdout(), args[0], class, change)
 			},
 		}
 	}
@@ -132,6 +140,7 @@ func newSetupDisk(g *global) *cobra.Command {
 		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
 			return g.link().RemoveDisk(ctx, dirs, dir, force)
 		})
+	classFlag(add, &class, "class of the disk, such as hdd; the first disk of a class starts the service dfs-chunk@CLASS")
 	remove.Flags().BoolVar(&force, "force", false, "also if some data has only one copy")
 	return cli.Group(&cobra.Command{Use: "disk", Short: "Add, replace or remove a disk of this machine"}, add, replace, remove)
 }
@@ -144,7 +153,7 @@ func newSetupLeave(g *global) *cobra.Command {
 		Short: "Take this machine out of its cluster",
 		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
 It refuses while the cluster uses a daemon, and names the command that removes that one.
-Without --master, --chunk, --s3, --mirror or --mounts it takes all.`,
+Without --master, --chunk, --class, --s3, --mirror or --mounts it takes all.`,
 		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -156,7 +165,8 @@ Without --master, --chunk, --s3, --mirror or --mounts it takes all.`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&l.Master, "master", false, "take the master")
-	f.BoolVar(&l.Chunk, "chunk", false, "take the chunk server")
+	f.BoolVar(&l.Chunk, "chunk", false, "take the chunk servers")
+	classFlag(cmd, &l.Class, "of the chunk servers, take only that of this class")
 	f.BoolVar(&l.S3, "s3", false, "take the S3 gateway")
 	f.BoolVar(&l.Mirror, "mirror", false, "take dfs-mirror")
 	f.BoolVar(&l.Mounts, "mounts", false, "take the mounts")

@@ -339,8 +339,8 @@ func (g *groupView) text() string {
 	return strings.Join(parts, ", ")
 }
 
-func aliveText(alive bool) string {
-	if alive {
+func yesOrNo(is bool) string {
+	if is {
 		return "yes"
 	}
 	return "no"
@@ -349,7 +349,7 @@ func aliveText(alive bool) string {
 func masterTable(masters []masterView) command.Table {
 	t := command.Table{Columns: []string{"MASTER", "ROLE", "ALIVE", "ADDRESS", "APPLIED", "ID", "VERSION"}, Narrow: 5}
 	for _, m := range masters {
-		t.Rows = append(t.Rows, []string{m.Name, m.Role, aliveText(m.Alive), m.Addr, fmt.Sprint(m.Applied), m.ID, m.Version})
+		t.Rows = append(t.Rows, []string{m.Name, m.Role, yesOrNo(m.Alive), m.Addr, fmt.Sprint(m.Applied), m.ID, m.Version})
 	}
 	return t
 }
@@ -365,7 +365,7 @@ func (s *serverView) weightText() string {
 func serverTable(servers []serverView) command.Table {
 	t := command.Table{Columns: []string{"SERVER", "STATE", "ALIVE", "ADDRESS", "USED", "FREE", "GROUPS", "HOST", "ZONE", "WEIGHT", "ID", "VERSION"}, Narrow: 7}
 	for _, s := range servers {
-		t.Rows = append(t.Rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
+		t.Rows = append(t.Rows, []string{s.Name, s.State, yesOrNo(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
 			s.Host, s.Zone, s.weightText(), s.ID, s.Version})
 	}
 	if slices.ContainsFunc(servers, func(s serverView) bool { return s.class != 0 }) {

@@ -17,7 +17,8 @@ import (
 
 type chunkServer struct {
 	daemon
-	dirs []string
+	dirs  []string
+	class string // by the label of the node
 }
 
 func (c *chunkServer) run(ctx context.Context, more []string) error {
@@ -34,6 +35,9 @@ func (c *chunkServer) run(ctx context.Context, more []string) error {
 		if err := c.until(ctx, "this node to be chosen", c.chosen); err != nil {
 			return err
 		}
+	}
+	if c.class != "" {
+		args = append(args, "--class", c.class)
 	}
 	table, err := mountinfo.Read()
 	if err != nil {
@@ -96,7 +100,7 @@ func (c *chunkServer) refusal(ctx context.Context, hadJoined bool) error {
 
 func (c *chunkServer) chosen(ctx context.Context) error {
 	node, err := c.ownNode(ctx)
-	if err == nil && node.Labels[c.key(storageLabel)] != stores {
+	if c.class = node.Labels[c.key(classLabel)]; err == nil && node.Labels[c.key(storageLabel)] != stores {
 		err = fmt.Errorf("it lacks the label %s=%s; the log of the Deployment %s-operator says more", c.key(storageLabel), stores, c.name)
 	}
 	return err

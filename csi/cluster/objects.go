@@ -21,6 +21,7 @@ const (
 const (
 	masterLabel  = "master"
 	storageLabel = "storage"
+	classLabel   = "class" // of its disks; it counts when its chunk server joins
 
 	guardedNote    = "guarded"     // it has got a guard, so a drain has evicted the guard if there is none
 	evacuatingNote = "evacuating"  // the operator drains its chunk server, and not an admin

@@ -60,6 +60,9 @@ func nested(dir string, others []string) error {
 	return nil
 }
 
+// Overlaps reports whether nested refuses a folder.
+func Overlaps(dir string, others []string) bool { return nested(dir, others) != nil }
+
 // CheckDisk refuses a folder that a chunk server of the package cannot have. others are its data folders and mounts.
 func CheckDisk(dir string, others []string) error {
 	if strings.ContainsAny(dir, `,"`) || strings.ContainsFunc(dir, unicode.IsControl) {

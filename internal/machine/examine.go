@@ -47,7 +47,7 @@ func Examine(ctx context.Context) (found Findings) {
 	if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state == unix.TIME_ERROR {
 		found.Add("clock", health.Note, "install chrony or systemd-timesyncd", "no program keeps the clock of this machine right")
 	}
-	for _, s := range []Service{Master, Chunk} {
+	for _, s := range append([]Service{Master}, Chunks()...) {
 		if settings, err := ReadVariables(s.Settings); err != nil {
 			found.Add("services", health.Note, "run this command as root", "%s is not checked: %v", s.Unit, err)
 		} else if len(settings) > 0 && HasSystemd() {

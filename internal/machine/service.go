@@ -101,7 +101,7 @@ func (s Service) Revive(ctx context.Context) error {
 
 // lastWords returns the last lines that the daemon has logged since a moment. They are a hint, so it returns no error.
 func (s Service) lastWords(ctx context.Context, since time.Time) string {
-	log, _ := exec.CommandContext(ctx, "journalctl", "--unit", s.Unit, "--identifier", s.Unit, "--lines", "3", "--output", "cat", "--since", fmt.Sprint("@", since.Unix())).Output()
+	log, _ := exec.CommandContext(ctx, "journalctl", "--unit", s.Unit, "--identifier", s.Program(), "--lines", "3", "--output", "cat", "--since", fmt.Sprint("@", since.Unix())).Output()
 	return string(log)
 }
 
@@ -117,14 +117,14 @@ func (s Service) Configure(set, defaults Variables) (changed bool, err error) {
 		return false, err
 	}
 	if s.HasPages() {
-		defaults["DFS_ADMIN_LISTEN"] = s.admin
+		defaults["DFS_ADMIN_LISTEN"] = cmp.Or(defaults["DFS_ADMIN_LISTEN"], s.admin)
 	}
 	for name, value := range defaults {
 		if _, has := had[name]; !has && set[name] == "" {
 			set[name] = value
 		}
 	}
-	return set.Write(s.Settings, fmt.Sprintf("# Each flag of %[1]s(8) is a variable here: --log-level is DFS_LOG_LEVEL.\n# After a change, run 'dfs setup restart'.\n", s.Unit))
+	return set.Write(s.Settings, fmt.Sprintf("# Each flag of %[1]s(8) is a variable here: --log-level is DFS_LOG_LEVEL.\n# After a change, run 'dfs setup restart'.\n", s.Program()))
 }
 
 // Start starts the service, now and at each boot, and waits until it has joined its cluster. Only this start gets first.

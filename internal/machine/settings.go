@@ -197,7 +197,7 @@ func (s Service) checkValues(ctx context.Context, lineOf map[string]int) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, s.Unit, "--check")
+	cmd := exec.CommandContext(ctx, s.Program(), "--check")
 	cmd.Env = []string{}
 	for name, value := range settings {
 		cmd.Env = append(cmd.Env, name+"="+value)
@@ -206,7 +206,7 @@ func (s Service) checkValues(ctx context.Context, lineOf map[string]int) error {
 	if err == nil {
 		return nil
 	}
-	cause, _, _ := strings.Cut(strings.TrimPrefix(string(out), s.Unit+": "), "\n")
+	cause, _, _ := strings.Cut(strings.TrimPrefix(string(out), s.Program()+": "), "\n")
 	word := firstSetting.FindStringSubmatch(cause)
 	if word != nil {
 		if n := lineOf["DFS_"+strings.ToUpper(strings.ReplaceAll(word[1], "-", "_"))]; n > 0 {

@@ -19,29 +19,43 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// ChangeDisks gives the chunk server the folders that change returns, and restarts it.
-func (g *Link) ChangeDisks(ctx context.Context, out io.Writer, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
+// ChangeDisks gives a chunk server the folders that change returns, and restarts it. Without a class, that is the server that
+// has dir, or else the default one.
+func (g *Link) ChangeDisks(ctx context.Context, out io.Writer, dir, class string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
 	if dir == "" {
 		return cli.Usagef("the name of the folder is empty")
 	}
 	if err := NeedServices(); err != nil {
 		return err
 	}
-	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
-	if len(had.Folders()) == 0 {
-		return errors.New("this machine has no chunk server: run 'dfs setup join TOKEN@MASTERS --disk FOLDER'")
-	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	service, err := serverFor(dir, class)
+	if err != nil {
 		return err
+	}
+	had, err := machine.ReadVariables(service.Settings)
+	if err != nil {
+		return err
+	}
+	if len(had.Folders()) == 0 && class != "" {
+		s := &Plan{Link: g, Out: out, Disks: []string{dir}, Class: class}
+		if err := s.check(ctx); err != nil {
+			return err
+		}
+		return s.startChunk(ctx)
+	} else if len(had.Folders()) == 0 && len(machine.Chunks()) > 1 {
+		return cli.Usagef("no chunk server here has %s: a new disk needs --class", dir)
+	} else if len(had.Folders()) == 0 {
+		return errors.New("this machine has no chunk server: run 'dfs setup join TOKEN@MASTERS --disk FOLDER'")
 	}
 	dirs := had.Folders()
 	for i := range dirs {
 		dirs[i] = filepath.Clean(dirs[i])
 	}
-	if err := checkSettings(ctx, machine.Chunk); err != nil {
+	if err := checkSettings(ctx, service); err != nil {
 		return err
 	}
 	if dirs, err = change(ctx, dirs, dir); err != nil {
@@ -51,16 +65,34 @@ func (g *Link) ChangeDisks(ctx context.Context, out io.Writer, dir string, chang
 	if slices.Contains(dirs, dir) {
 		wanted = []string{dir}
 	}
-	return g.useDisks(ctx, machine.Chunk, dirs, wanted, out, func() error {
+	return g.useDisks(ctx, service, dirs, wanted, out, func() error {
 		set := machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}
-		if !machine.Chunk.Runs(ctx) {
-			return (&Plan{Link: g, Out: out}).start(ctx, machine.Chunk, set, machine.Variables{}, maps.Clone(set))
+		if !service.Runs(ctx) {
+			return (&Plan{Link: g, Out: out}).start(ctx, service, set, machine.Variables{}, maps.Clone(set))
 		}
-		if _, err := machine.Chunk.Configure(set, machine.Variables{}); err != nil {
+		if _, err := service.Configure(set, machine.Variables{}); err != nil {
 			return err
 		}
-		return g.restart(ctx, machine.Chunk, out, RestartWait)
+		return g.restart(ctx, service, out, RestartWait)
 	})
+}
+
+// serverFor returns the chunk server for a folder. It refuses one that belongs to the server of another class.
+func serverFor(dir, class string) (machine.Service, error) {
+	own := machine.ChunkOf(class)
+	for _, other := range slices.DeleteFunc(machine.Chunks(), func(s machine.Service) bool { return s == own }) {
+		settings, err := machine.ReadVariables(other.Settings)
+		if err != nil {
+			return own, err
+		}
+		has := slices.ContainsFunc(settings.Folders(), func(d string) bool { return filepath.Clean(d) == dir })
+		if has && class == "" {
+			return other, nil
+		} else if has || machine.Overlaps(dir, settings.Folders()) {
+			return own, cli.Usagef("%s overlaps a folder of %s: 'dfs servers class' changes the class of a server", dir, other.Unit)
+		}
+	}
+	return own, nil
 }
 
 // useDisks calls start, which starts the chunk server with the folders dirs. Then it finds out whether the server uses the
@@ -121,7 +153,7 @@ func unusableDisks(v *adminpb.DisksReply, server string, wanted []string) error 
 	var errs []error
 	for _, d := range v.GetDisks() {
 		if d.Server == server && slices.Contains(wanted, filepath.Clean(string(d.Dir))) && d.State != "ok" && d.State != "full" {
-			errs = append(errs, fmt.Errorf("the chunk server cannot use %s, which is %s: 'journalctl -u dfs-chunk' says why", string(d.Dir), d.State))
+			errs = append(errs, fmt.Errorf("the chunk server cannot use %s, which is %s: 'journalctl -t dfs-chunk' says why", string(d.Dir), d.State))
 		}
 	}
 	return errors.Join(errs...)

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ type Plan struct {
 	Founds     bool // it makes the cluster
 	Master     bool
 	Disks      []string
+	Class      string // of the disks
 	Mount      string
 	Zone       string
 	Setuid     bool // of the mount
@@ -152,6 +154,8 @@ func (s *Plan) check(ctx context.Context) (err error) {
 		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", mastersText(nil, s.masters))
 	case s.Founds && len(s.masters)%2 == 0:
 		return cli.Usagef("%d masters stand no more faults than %d: name one, three or five", len(s.masters), len(s.masters)-1)
+	case s.Class != "" && len(s.Disks) == 0:
+		return cli.Usagef("--class is that of disks: add --disk")
 	case slices.Contains(s.Disks, ""):
 		return cli.Usagef("--disk is empty: name a folder")
 	case !s.Master && len(s.Disks) == 0 && s.Mount == "":
@@ -184,7 +188,7 @@ func (s *Plan) check(ctx context.Context) (err error) {
 }
 
 func (s *Plan) checkDisks() error {
-	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	had, err := machine.ReadVariables(machine.ChunkOf(s.Class).Settings)
 	if err != nil || len(s.Disks) == 0 {
 		return err
 	}
@@ -202,6 +206,9 @@ func (s *Plan) checkDisks() error {
 		}
 		if err == nil {
 			err = machine.CheckDisk(dir, others)
+		}
+		if err == nil {
+			_, err = serverFor(dir, cmp.Or(s.Class, dfs.DefaultClass))
 		}
 		if err != nil {
 			return cli.Usagef("--disk=%s: %w", given, err)
@@ -282,7 +289,8 @@ func (s *Plan) tokenFor(ctx context.Context, role auth.Role) (*auth.Token, error
 }
 
 func (s *Plan) startChunk(ctx context.Context) error {
-	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	service := machine.ChunkOf(s.Class)
+	had, err := machine.ReadVariables(service.Settings)
 	if err != nil {
 		return err
 	}
@@ -303,10 +311,38 @@ func (s *Plan) startChunk(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.Link.useDisks(ctx, machine.Chunk, dirs, s.Disks, s.Out, func() error {
-		return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.noted)},
-			machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
+	defaults := machine.Variables{"DFS_NAME": "chunk-" + s.host}
+	if service != machine.Chunk && len(had) == 0 {
+		if defaults, err = s.besideOthers(token); err != nil {
+			return err
+		}
+	}
+	return s.Link.useDisks(ctx, service, dirs, s.Disks, s.Out, func() error {
+		return s.start(ctx, service, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.noted)},
+			defaults, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
 	})
+}
+
+// besideOthers returns the first settings of the chunk server of a class.
+func (s *Plan) besideOthers(token *auth.Token) (machine.Variables, error) {
+	var others []machine.Variables
+	for _, service := range machine.Chunks() {
+		v, err := machine.ReadVariables(service.Settings)
+		if err != nil {
+			return nil, err
+		}
+		if keys, _ := ChunkKeys(v, v.Folders()); keys != nil && token == nil { // else the server says so
+			return nil, cli.Usagef("a new class needs a server of its own, and that needs a token of 'dfs auth token --role chunk': run 'dfs setup join TOKEN@MASTERS --disk FOLDER --class %s'", s.Class)
+		}
+		others = append(others, v)
+	}
+	own := machine.Beside(s.Class, others)
+	own["DFS_NAME"] = "chunk-" + s.host + "-" + s.Class
+	if dir := others[0]["DFS_KEY_DIR"]; dir != "" {
+		own["DFS_KEY_DIR"] = filepath.Clean(dir) + "-" + s.Class
+		return own, machine.PrepareDisk(own["DFS_KEY_DIR"])
+	}
+	return own, nil
 }
 
 func (s *Plan) startMount(ctx context.Context) (err error) {

@@ -19,11 +19,14 @@ import (
 )
 
 // Leaving is what 'dfs setup leave' takes from a machine.
-type Leaving struct{ Master, Chunk, S3, Mirror, Mounts, Force bool }
+type Leaving struct {
+	Master, Chunk, S3, Mirror, Mounts, Force bool
+	Class                                    string // of the only chunk server that goes
+}
 
 // Run takes the parts away, once the admin has confirmed the plan.
 func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(plan []string) error) error {
-	if !l.Master && !l.Chunk && !l.S3 && !l.Mirror && !l.Mounts {
+	if !l.Master && !l.Chunk && !l.S3 && !l.Mirror && !l.Mounts && l.Class == "" {
 		l.Master, l.Chunk, l.S3, l.Mirror, l.Mounts = true, true, true, true, true
 	}
 	if err := NeedServices(); err != nil {
@@ -31,8 +34,9 @@ func (l Leaving) Run(ctx context.Context, g *Link, out io.Writer, confirm func(p
 	}
 	var services []machine.Service
 	var plan, points []string
-	for service, goes := range map[machine.Service]bool{machine.Master: l.Master, machine.Chunk: l.Chunk, machine.S3: l.S3, machine.Mirror: l.Mirror} {
-		if goes && machine.Exists(service.Settings) {
+	goes := map[machine.Service]bool{machine.Master: l.Master, machine.ChunkOf(l.Class): l.Class != "", machine.S3: l.S3, machine.Mirror: l.Mirror}
+	for _, service := range machine.All() {
+		if (goes[service] || service.IsChunk() && l.Chunk && l.Class == "") && machine.Exists(service.Settings) {
 			services, plan = append(services, service), append(plan, "stop "+service.Unit)
 		}
 	}
@@ -124,7 +128,7 @@ func (g *Link) needUnused(ctx context.Context, services []machine.Service) error
 		if service == machine.Master && slices.ContainsFunc(st.Masters, func(m *adminpb.Master) bool { return m.Name == name }) {
 			steps = append(steps, "dfs master remove "+name)
 		}
-		if service == machine.Chunk && slices.ContainsFunc(st.Servers, func(s *adminpb.Server) bool { return s.Name == name }) {
+		if service.IsChunk() && slices.ContainsFunc(st.Servers, func(s *adminpb.Server) bool { return s.Name == name }) {
 			steps = append(steps, fmt.Sprintf("dfs servers drain %s --wait && dfs servers remove %[1]s", name))
 		}
 	}

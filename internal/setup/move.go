@@ -65,20 +65,29 @@ func (g *Link) followMasters(ctx context.Context, masters []string, out io.Write
 	if mounts, _ := machine.Mounts(machine.Table); !known && slices.ContainsFunc(mounts, ofThisCluster) { // noteMasters has read the table
 		fmt.Fprintln(out, "all addresses are new: if a mount waits for the old ones, mount it again with 'systemctl restart FOLDER'")
 	}
-	if !machine.Chunk.Runs(ctx) {
+	for _, service := range machine.Chunks() {
+		if err := g.followWith(ctx, service, masters, out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (g *Link) followWith(ctx context.Context, service machine.Service, masters []string, out io.Writer) error {
+	if !service.Runs(ctx) {
 		return nil
 	}
-	settings, err := machine.ReadVariables(machine.Chunk.Settings)
+	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil {
 		return err
 	}
 	asker := *g
 	asker.Masters = mastersText(nil, masters)
-	daemon, err := asker.asDaemon(machine.Chunk, settings)
+	daemon, err := asker.asDaemon(service, settings)
 	if err != nil {
 		return err
 	}
-	return reviveUnheard(ctx, machine.Chunk, settings["DFS_NAME"], daemon.fetchStatus, unheardWait, out)
+	return reviveUnheard(ctx, service, settings["DFS_NAME"], daemon.fetchStatus, unheardWait, out)
 }
 
 // unheardWait is how long a chunk server may take to find a new leader by itself.
@@ -136,7 +145,7 @@ func isNoted(masters []string) bool {
 // from the cluster, so nothing restarts. Unless they are of the same cluster as before, only the dfs command gets them.
 func noteMasters(ctx context.Context, masters []string, same bool) error {
 	list := mastersText(nil, masters)
-	for _, service := range []machine.Service{machine.Chunk, machine.S3, machine.Mirror} {
+	for _, service := range append(machine.Chunks(), machine.S3, machine.Mirror) {
 		if !same || !machine.Exists(service.Settings) {
 			continue
 		}
@@ -185,7 +194,7 @@ func moveMaster(ctx context.Context, own string, masters []string, out io.Writer
 		return err
 	}
 	// The chunk server finds its own address when it starts.
-	if _, err := machine.Systemctl(ctx, "try-restart", machine.Master.Unit, machine.Chunk.Unit); err != nil {
+	if _, err := machine.Systemctl(ctx, "try-restart", machine.Master.Unit, machine.Chunk.Unit, machine.ChunkOf("*").Unit); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "the master of this machine has the address %s now\n", own)

@@ -51,7 +51,7 @@ func (g *Link) RestartAll(ctx context.Context, services []machine.Service, out i
 // CheckAll names the mistakes in the settings of this machine.
 func CheckAll(ctx context.Context, out io.Writer) error {
 	var errs []error
-	for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3, machine.Mirror} {
+	for _, service := range machine.All() {
 		if !machine.Exists(service.Settings) {
 			continue
 		}
@@ -90,7 +90,7 @@ func (g *Link) restart(ctx context.Context, service machine.Service, out io.Writ
 		}
 		return err
 	}
-	if service.Unit == machine.Chunk.Unit {
+	if service.IsChunk() {
 		if err := service.OrderDisks(ctx, settings.Folders()); err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (g *Link) asDaemon(service machine.Service, settings machine.Variables) (_ 
 	if daemon.Masters == "" {
 		daemon.Masters = settings["DFS_MASTERS"]
 	}
-	if service.Unit == machine.Chunk.Unit {
+	if service.IsChunk() {
 		daemon.keys, err = ChunkKeys(settings, settings.Folders())
 	}
 	return &daemon, err

@@ -2,13 +2,14 @@
 # A guest that is a whole Debian with systemd, on a disk of its own: it is switched off and on, and paused.
 
 disk_size=8G
+drives=() # options of qemu for further disks
 
 # debian_image makes DIR/debian-SUITE.tar: a small Debian with its kernel. It is kept.
 debian_image() {
   local tar=$dir/debian-$kernel.tar
-  [[ -s $tar ]] && return 0
+  [[ -s $tar ]] && tar -tf "$tar" ./etc/crypttab &>/dev/null && return 0
   echo "making a Debian $kernel; it is kept in $tar" >&2
-  mmdebstrap --quiet --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,fuse3,linux-image-cloud-amd64,initramfs-tools,zstd \
+  mmdebstrap --quiet --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,fuse3,linux-image-cloud-amd64,initramfs-tools,zstd,cryptsetup,e2fsprogs \
     "$kernel" "$dir/new.tar" "deb http://deb.debian.org/debian $kernel main"
   mv "$dir/new.tar" "$tar"
 }
@@ -78,7 +79,7 @@ with_packages() {
 # start_debian boots it. Its clock is the clock of this machine, which must be quiet: an emulated processor is slow.
 start_debian() {
   machine "$dir/vmlinuz" "$dir/initrd" "root=/dev/vda rw net.ifnames=0 systemd.show_status=no" \
-    -drive "file=$dir/disk,format=raw,if=virtio,cache=unsafe" -nic user,model=virtio-net-pci \
+    -drive "file=$dir/disk,format=raw,if=virtio,cache=unsafe" "${drives[@]}" -nic user,model=virtio-net-pci \
     -chardev "pipe,id=monitor,path=$dir/monitor" -mon chardev=monitor -smp 2
 }
 
@@ -124,6 +125,42 @@ packages_test() {
   boot_again
   run 'umount /mnt/dfs && dpkg --purge dfs-server dfs >/dev/null && ! systemctl is-active --quiet dfs-master dfs-chunk && test ! -e /etc/dfs -a ! -e /usr/bin/dfs'
   run 'test -s /var/lib/dfs/master/identity -a -d /srv/dfs/chunks && echo "the packages are gone, and the data is there"'
+}
+
+# with_recipe PACKAGES adds packages, and the manual's commands for encrypted disks.
+with_recipe() {
+  cp "$1"/*_amd64.deb "$root/opt"
+  sed -n '/^```sh$/,/^```$/{/^```/!p}' "$repository/docs/manual/encrypt-disks.md" >"$root/opt/recipe"
+}
+
+# disks_test [PACKAGES] follows the manual on one machine. Then it searches the disks for a word of the files.
+disks_test() {
+  local name options word=secret-$RANDOM$RANDOM packages=${1:-$dir/packages}
+  (($#)) || { rm -rf "$packages" && "$repository/scripts/package" --out "$packages" --arch amd64 --formats deb; }
+  options=$(grep -o 'disk-cache=.*' "$repository/docs/manual/encrypt-disks.md")
+  for name in master data cache plain; do
+    rm -f "$dir/$name.disk"
+    truncate -s 2G "$dir/$name.disk"
+    drives+=(-drive "file=$dir/$name.disk,format=raw,if=virtio,cache=unsafe")
+  done
+  debian_disk with_recipe "$packages"
+  start_debian
+  run 'dpkg -i /opt/*.deb >/dev/null && sh -e /opt/recipe && dfs setup new 127.0.0.1 --disk /srv/disk1 --mount /mnt/dfs --timeout 2m >/dev/null'
+  run "umount /mnt/dfs && sed -i '/fuse.dfs/s|_netdev|&,$options|' /etc/fstab && mkfs.ext4 -q /dev/vde && mkdir /srv/big && echo '/dev/vde /srv/big ext4 nofail 0 2' >>/etc/fstab"
+  run 'systemctl daemon-reload && mount /srv/big && systemctl start /mnt/dfs && dfs setup disk add /srv/big --class hdd --timeout 2m'
+  await 'dfs policy set --root / copies=1 && dfs status'
+  run "cd /mnt/dfs && mkdir old && yes $word | head -c 2000000 >$word && yes aged-file | head -c 2000000 >old/f && cp -r /etc/systemd . && dfs policy age old --after 1s copies=1,on=hdd"
+  await 'dfs where /mnt/dfs/old/f | tail -n 1 | grep chunk-guest-hdd'
+  boot_again
+  run "dfs cache warm /mnt/dfs && yes aged-file | head -c 2000000 | cmp - /mnt/dfs/old/f && dfs setup check && dfs status && dfs disks list"
+  await 'dfs disks list | grep "/srv/disk1 .* default  *yes" && dfs disks list | grep "/srv/big .* hdd  *no"'
+  await "grep -rq $word /var/cache/dfs && grep -rq $word /srv/disk1 && grep -rq $word /var/lib/dfs"
+  run 'umount /mnt/dfs && dpkg --purge dfs-server dfs >/dev/null && ! systemctl is-active --quiet dfs-chunk@hdd && test ! -e /etc/dfs && systemctl poweroff --no-block'
+  while live; do sleep 0.2; done
+  has_word() { tar --sparse -cf - -C "$dir" "${@:2}" | grep -czF "$1" >/dev/null; }
+  has_word aged-file plain.disk || die "the search does not find the file on the plain disk"
+  if has_word "$word" disk {master,data,cache,plain}.disk; then die "a disk has the name or the data of a file in clear"; fi
+  echo "only the plain disk has a file in clear"
 }
 
 # outside runs a cluster on this machine, which the guest reaches at the address that qemu has for its host.

@@ -36,6 +36,7 @@ part_long_race() { phase "race: clusters" race . ./test/cluster -virtual.only -h
 part_long_sim() {
   phase "200 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 200 &
   phase "two clusters" tests mirror -run 'FailOverAndBack|FaultsAndFailovers' ./daemon -seeds 100
+  phase "classes and aging" tests . -run '^TestSimulation$' ./test/sim -sim.seed 3000 -sim.seeds 60 -sim.classes
   phase "switches of security" tests . -run '^TestSimulation$' ./test/sim -sim.seed 2000 -sim.seeds 20 -sim.switch
   GOMEMLIMIT=12GiB phase "200 servers" tests . -run ZoneIsLost ./test/sim -sim.seed 2 -sim.servers 200 -sim.clients 1000
 }
@@ -109,7 +110,7 @@ in_guest() { # VERB...
 
 part_guest() { in_guest test calls; }
 
-part_guest_debian() { in_guest shutdown pause; }
+part_guest_debian() { in_guest shutdown disks pause; }
 
 test_release() {
   local part

@@ -87,9 +87,10 @@ func (k *archiver) compare(ctx context.Context, fs *client.FS, f *archived, path
 	return nil
 }
 
-// newArchiver starts the servers of the class and writes the files, before the faults begin.
-func (r *run) newArchiver() *archiver {
-	k, c, ctx := &archiver{run: r, rng: r.fork(30)}, r.cluster, context.Background()
+// begin starts the servers of the class and writes the files, before the faults begin.
+func (k *archiver) begin() {
+	c, ctx := k.cluster, context.Background()
+	k.rng = k.fork(30)
 	k.policy = layouts[k.rng.IntN(2)] + ",on=" + coldClass
 	for range coldServers {
 		c.start(c.newServerOf(coldClass))
@@ -113,7 +114,6 @@ func (r *run) newArchiver() *archiver {
 			return errors.Join(err, k.compare(ctx, fs, k.cloned(), archiveClone))
 		})
 	})
-	return k
 }
 
 func (k *archiver) cloned() *archived { return k.files[len(k.files)-1] }

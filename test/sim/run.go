@@ -30,7 +30,6 @@ type run struct {
 	secured  bool          // the cluster has certificates
 	switches bool          // it gets them while the programs work
 	fills    bool          // all disks of chunk servers become full at once
-	classes  bool          // it has an archiver
 	groups   uint32        // placement groups at the start, which are split while the programs work; 0: the default
 	zones    int           // of the chunk servers; 0: none
 	rests    bool          // the leader packs small chunks as seldom as by default, so many of them stay
@@ -204,7 +203,7 @@ func (r *run) do(t *testing.T) {
 	if r.fork(20).IntN(4) > 0 {
 		r.groups = firstGroups
 	}
-	if r.classes {
+	if r.archiver != nil {
 		r.disks = 3 // enough for several open chunks
 	}
 	r.model = newModel(r)
@@ -214,8 +213,8 @@ func (r *run) do(t *testing.T) {
 	if !r.prepare(2 + rng.IntN(2)) {
 		return
 	}
-	if r.classes {
-		r.archiver = r.newArchiver()
+	if r.archiver != nil {
+		r.archiver.begin()
 	}
 	if !r.switches && r.seed%2 == 1 {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
@@ -240,7 +239,7 @@ func (r *run) do(t *testing.T) {
 		defer r.endKeeper()
 		wg.Go(func() { k.work(r.began.Add(r.length)) })
 	}
-	if r.classes {
+	if r.archiver != nil {
 		wg.Go(r.archiver.work)
 	}
 	for _, f := range r.faults {
@@ -358,7 +357,7 @@ func (r *run) end(rng *rand.Rand) {
 			return
 		}
 	}
-	if r.classes {
+	if r.archiver != nil {
 		r.archiver.end()
 	}
 	r.inspect()

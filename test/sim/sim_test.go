@@ -65,11 +65,13 @@ func TestSimulation(t *testing.T) {
 	for i, seed := range seeds {
 		t.Run(fmt.Sprintf("sim.seed=%d", seed), func(t *testing.T) {
 			switches := *simSwitch || !chosen && i == len(seeds)-2
-			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull, classes: *simClasses}
+			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull}
+			if *simClasses || !chosen && seed == classesSeed {
+				r.archiver = &archiver{run: r}
+			}
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
-				r.classes = r.classes || seed == classesSeed
 				r.fills = r.fills || seed%andFull == 1
 			}
 			if r.switches = switches; r.switches {

@@ -22,7 +22,7 @@ var table = []row{
 	{"internal/pieces", "internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
-	{"internal/machine", "internal/procfs internal/input internal/disk internal/health internal/mountinfo internal/wait"},
+	{"internal/machine", ". internal/procfs internal/input internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/setup", ". auth chunk meta rpc proto/adminpb proto/authpb internal/*"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
