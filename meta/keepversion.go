@@ -53,17 +53,20 @@ func (tx *tx) markVacated() error {
 func (tx *tx) addMarker(k *versions.Key) (_ Reply, err error) {
 	o := &row.OldVersion{UID: tx.c.Cred.UID}
 	if k.Status == object.Suspended {
-		o.ID, err = object.NullVersion, tx.dropNull(k)
+		o.ID, err = object.NullVersion, tx.dropNull(k, false)
 	}
 	err = cmp.Or(err, k.Push(tx.t, o, tx.c.Time))
 	return Reply{Copied: uint64(o.ID | object.MarkerBit)}, err
 }
 
 // dropNull makes way for the next null version. A bucket with locks cannot be suspended.
-func (tx *tx) dropNull(k *versions.Key) error {
+// The old one stays under another id if it is not the caller's, or if the caller only adds: its key may be unable to delete.
+func (tx *tx) dropNull(k *versions.Key, adds bool) error {
 	p, err := k.Pick(object.NullVersion, nil, 0, tx.anyInode)
 	if err != nil {
 		return FailureOf(err)
+	} else if p.In != nil && (adds || !k.Owns(p.In, tx.c.Cred.UID)) {
+		return k.Rename(tx.t, &p, tx.newVersionID(p.In))
 	}
 	return cmp.Or(k.Drop(tx.t, p.Old), tx.freeVersion(p.In))
 }

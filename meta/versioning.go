@@ -64,7 +64,7 @@ func (o *Publish) stamp(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
 	}
 	m := row.VersionMarks{ID: tx.newVersionID(in), Lock: k.WithDefault(o.Lock, tx.c.Time)}
 	if k.Status == object.Suspended {
-		m.ID, err = object.NullVersion, cmp.Or(err, tx.dropNull(k))
+		m.ID, err = object.NullVersion, cmp.Or(err, tx.dropNull(k, o.If.NoneMatch == object.Any))
 	} else if m.Lock.Mode != 0 {
 		m.LockedAt = tx.c.Time.Sec
 	}

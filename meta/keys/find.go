@@ -68,6 +68,16 @@ func (k *Bucket) Place(key string, c *object.Condition) (dfs.Attr, error) {
 	return w.Dir.Attr, err
 }
 
+// MayAge reports whether a rule of the user may give an object a layout. As with aging, a file stays whose policy is safer than
+// that and the bucket's. One that the user could not replace loses no redundancy.
+func (k *Bucket) MayAge(key string, file *dfs.Attr, to dfs.Layout) bool {
+	if to.Parity() >= file.Layout.Parity() {
+		return true
+	}
+	_, err := k.Place(key, &object.Condition{})
+	return err == nil && file.Layout.Parity() <= k.top.Layout.Parity()
+}
+
 // OldRights returns the bounds for a copy of an object that Find has returned. target is the key of the copy in the bucket of
 // today; empty: it goes to another bucket.
 func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRights, err error) {

@@ -47,7 +47,8 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 			o.Attr, err = k.Place(string(req.Key), &condition)
 		} else if o, err = k.Find(string(req.Key), object.VersionID(req.Version), extents); err == nil && req.CopyTo != nil {
 			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
-		} else if err == nil && scope.Snapshot == "" && hasClasses {
+		}
+		if !req.About && !req.Place && err == nil && scope.Snapshot == "" && hasClasses {
 			out.Stored, err = storedAs(k.V, o.Attr.Ino, false)
 		}
 		return err

@@ -36,7 +36,9 @@ func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest)
 		for _, x := range req.Keys {
 			o, err := k.Find(x.Key[:min(len(x.Key), object.KeyMax)], object.VersionID(x.Version), 0)
 			if a := o.Attr; err == nil && a.IsFile() && a.Nlink <= 1 && uint64(a.Ino) == x.Ino && a.Written == x.Written {
-				files = append(files, a)
+				if k.MayAge(x.Key, &a, layout) {
+					files = append(files, a)
+				}
 			} else if meta.FailureOf(err) != nil {
 				return err
 			}

@@ -208,6 +208,12 @@ func (k *Key) Drop(w Writer, o *row.OldVersion) error {
 	return cmp.Or(w.Delete(k.rowKey(o.Number)), w.Delete(k.idKey(o.ID)), k.dropNotes(w))
 }
 
+// Rename gives an old version another id.
+func (k *Key) Rename(w Writer, p *Picked, id object.VersionID) error {
+	p.Old.ID, p.In.S3.Versions.ID, p.In.Dirty = id, id, true
+	return cmp.Or(w.Delete(k.idKey(p.ID)), k.Put(w, p.Old))
+}
+
 // Picked is one version of a key.
 type Picked struct {
 	ID   object.VersionID

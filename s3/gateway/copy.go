@@ -84,6 +84,9 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		same := from.bucket.name == b.name && from.key == *in.Key
+		if r.header("X-Amz-Storage-Class") == "STANDARD" && from.Stored != 0 && from.Stored != from.Attr.Layout {
+			same = false // a new file brings the bytes back from their class
+		}
 		if same && !strings.Contains(*in.CopySource, "?versionId=") && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"dfs"
 	"dfs/proto/adminpb"
 )
 
@@ -66,4 +67,24 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 	has(t, s.root, "box/a/copy", data)
 	must(t, s.root.Put("box/a/a2", nil, "X-Amz-Copy-Source", "box/a/a"), s.tree.WriteFile("box/a/a", data, 0o644))
 	shows(t, s.root, "box?versions&prefix=a/a", "Key|StorageClass", "a/a STANDARD a/a STANDARD_IA a/a2 STANDARD")
+	must(t, s.root.Put("box/a/b", nil, "X-Amz-Copy-Source", "box/a/b", "X-Amz-Storage-Class", "STANDARD"))
+	shows(t, s.root, "box?prefix=a/b", "StorageClass", "STANDARD")
+}
+
+func TestTransitionsSpareSaferFolders(t *testing.T) {
+	t.Parallel()
+	s, data := newSite(t, Config{}), make([]byte, 128<<10)
+	two, _ := dfs.Copies(2)
+	must(t, s.root.Put("box/a/safe", data), s.cfg.Client.SetPolicy(t.Context(), dfs.Cred{}, s.attr("box").Ino, two), s.root.Put("box/z", data))
+	must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		return errOf(adminpb.NewClassesClient(conn).SetStorageClass(ctx, &adminpb.StorageClass{Name: "STANDARD_IA", Policy: "ec=2+1"}))
+	}))
+	must(t, s.root.Put("box?lifecycle", rulesOf("<Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>")), s.sweepLater())
+	s.cluster.Eventually("the move", func() error {
+		if text, err := s.root.Get("box?prefix=z"); !bytes.Contains(text, []byte("_IA")) {
+			return fmt.Errorf("%s, %v", text, err)
+		}
+		return nil
+	})
+	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD_IA")
 }

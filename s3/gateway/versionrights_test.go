@@ -93,3 +93,13 @@ func TestRulesReachHiddenVersionsUntilTheyAreRemoved(t *testing.T) {
 	must(t, err, ann.Put("own/k", nil), remove(ann, "own?lifecycle"))
 	refused(t, s.asRoot(entry).ByRules(entry).Remove(t.Context(), objects.Removal{Key: "k"})[0], object.Unmet.Error())
 }
+
+func TestSuspensionLetsNobodyElseDestroyAVersion(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.tree.Chmod("box", 0o777), s.root.Put("box/a", []byte("a")), s.root.Put("box/b", []byte("b")), s.root.Put("box?versioning", versioningOf("Enabled")))
+	must(t, remove(s.root, "box/a"), remove(s.root, "box/b"), s.root.Put("box?versioning", versioningOf("Suspended")))
+	must(t, s.root.Put("box/a", []byte("added"), "If-None-Match", "*"), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".").Put("box/b", []byte("eve")))
+	s.history("", "added - a eve - b")
+	s.check()
+}

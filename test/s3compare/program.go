@@ -115,7 +115,9 @@ func (r *run) write(bucket kind, k, source *key) string {
 		r.do(r.oneOf("GET", "GET", "DELETE"), upload, "")
 		return r.do("POST", upload, tag("CompleteMultipartUpload", tag("Part", tag("PartNumber", "1"), tag("ETag", etagOf(r.oneOf(text, text, "wrong"))))))
 	case 2:
-		headers = append(headers, "If-None-Match", "*")
+		if !strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // dfs would keep an old version null
+			headers = append(headers, "If-None-Match", "*")
+		}
 	case 3:
 		if r.exists(k) {
 			headers = append(headers, "If-Match", etagOf(k.text))
