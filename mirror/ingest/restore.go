@@ -92,6 +92,9 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	b.note("from %s", describe(b.snapshot))
+	if b.snapshot.Tags, err = b.repo.FirstTags(ctx, b.snapshot); err != nil {
+		return err
+	}
 	b.private = (slices.Contains(b.snapshot.Tags, restic.PrivateTag) || b.partIsBelowClosed(ctx)) && !b.targetIsClosed(ctx)
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)

@@ -61,7 +61,7 @@ func (r *Repo) Backup(ctx context.Context, source tree.Source, o Options) (Snaps
 	if f.Time.IsZero() {
 		f.Time = time.Now()
 	}
-	b := &backup{repo: r, packer: &packer{repo: r, index: x, lock: held, indexedAt: time.Now()}, linked: map[uint64]*linkedFile{}}
+	b := &backup{repo: r, tags: o.Tags, packer: &packer{repo: r, index: x, lock: held, indexedAt: time.Now()}, linked: map[uint64]*linkedFile{}}
 	if b.keys, err = r.list(ctx, keysDir); err != nil {
 		return Snapshot{}, Stats{}, err
 	}
@@ -95,6 +95,7 @@ type backup struct {
 	packer  *packer
 	base    *base
 	keys    []ID // of the repository, by which it knows itself
+	tags    []string
 	entered []*folder
 	linked  map[uint64]*linkedFile
 	top     ID
@@ -203,7 +204,7 @@ func (b *backup) leave(ctx context.Context) (err error) {
 	f := b.entered[depth]
 	var t *top
 	if depth == 0 {
-		t = &top{Node: *f.node}
+		t = &top{Node: *f.node, Tags: b.tags}
 		t.Node.Subtree = ID{}
 		if len(f.record.Settings) > 0 {
 			t.Settings = b.repo.encoder.EncodeAll(f.record.Settings, nil)

@@ -23,8 +23,9 @@ type listing struct {
 
 // top is in the listing of a snapshot's top. restic has no node for that folder.
 type top struct {
-	Node     node   `json:"node"`
-	Settings []byte `json:"settings,omitempty"` // compressed, because base64 would hide its repetitions
+	Node     node     `json:"node"`
+	Settings []byte   `json:"settings,omitempty"` // compressed, because base64 would hide its repetitions
+	Tags     []string `json:"tags,omitempty"`     // of the snapshot, where `restic tag --set` would drop them
 }
 
 // search returns where a name is, or belongs.

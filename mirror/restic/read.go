@@ -1,6 +1,7 @@
 package restic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,20 @@ func (r *Repo) Read(s Snapshot, subpath string) tree.Source {
 	return tree.Checked(func(ctx context.Context, sink tree.Sink) error {
 		return (&reader{repo: r, sink: sink, skip: r.isZero}).run(ctx, s.ID, subpath)
 	})
+}
+
+// FirstTags returns the tags with which dfs has written a snapshot, whatever has happened to them since.
+func (r *Repo) FirstTags(ctx context.Context, s Snapshot) ([]string, error) {
+	var f snapshotFile
+	x, err := r.currentIndex(ctx)
+	if err = cmp.Or(err, r.load(ctx, snapshotsDir, s.ID, &f)); err != nil {
+		return nil, err
+	}
+	list, err := newWalker(r, x).load(ctx, f.Tree)
+	if err != nil || list.Top == nil || list.Top.Tags == nil {
+		return f.Tags, err
+	}
+	return list.Top.Tags, nil
 }
 
 // Verify reads each blob of a snapshot from the store, and compares it with its hash. The error names the first damaged file.
