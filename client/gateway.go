@@ -30,6 +30,9 @@ func (g Gateway) Bound(ctx context.Context) (context.Context, context.CancelFunc
 // Fetcher returns what reads extents.
 func (g Gateway) Fetcher() *fetch.Fetcher { return g.fs.fetcher }
 
+// RolledBack reports whether the masters have gone back to old folders. Only a new client can use them.
+func (g Gateway) RolledBack() bool { return g.fs.link.IsOfOtherHistory() }
+
 // Session returns the present session.
 func (g Gateway) Session() dfs.SessionID { return g.fs.link.Current.Load().ID }
 

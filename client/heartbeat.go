@@ -48,7 +48,7 @@ func (fs *FS) beatLoop() {
 			fs.link.Rest.End(fs.ctx)
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)
-			next = session.BeatPause
+			next = session.PauseAfter(err)
 		case reply.Expired:
 			b = beat{}
 			fs.link.Rest.End(fs.ctx)

@@ -48,9 +48,9 @@ func (list Starts) String() string {
 	return strings.Join(fields, " ")
 }
 
-// With returns the list after one more start. It drops those after which no chunk number was given out, and the oldest.
+// With returns the list after one more start. It drops only the oldest: see Progress.Lacks.
 func (list Starts) With(s Start) Starts {
-	list = append(slices.DeleteFunc(slices.Clone(list), func(old Start) bool { return old.NextChunk >= s.NextChunk }), s)
+	list = append(slices.Clone(list), s)
 	return list[max(0, len(list)-startsMax):]
 }
 

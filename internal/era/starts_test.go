@@ -27,3 +27,23 @@ func TestStartsFitInASetting(t *testing.T) {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
 }
+
+func TestASecondStartHidesNoRollback(t *testing.T) {
+	first, seen := Start{Nonce: 1, Change: 10}, Start{Nonce: 2, Change: 20}
+	was := &Progress{Starts: Starts{first, seen}, Change: 30}
+	for name, c := range map[string]struct {
+		now   Starts
+		lacks bool
+	}{
+		"not known":                         {nil, false},
+		"no start":                          {was.Starts, false},
+		"restarts":                          {Starts{first, seen, {Nonce: 3, Change: 30}, {Nonce: 4, Change: 40}}, false},
+		"so many that the seen one is gone": {Starts{{Nonce: 4, Change: 40}}, false},
+		"rollback":                          {Starts{first, seen, {Nonce: 3, Change: 25}, {Nonce: 4, Change: 40}}, true},
+		"rollback behind the seen one":      {Starts{first, {Nonce: 3, Change: 15}, {Nonce: 4, Change: 40}}, true},
+	} {
+		if got := (&Progress{Starts: c.now}).Lacks(was); got != c.lacks {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

@@ -1,18 +1,23 @@
 package era
 
-import "sync/atomic"
+import (
+	"slices"
+	"sync/atomic"
+)
 
 // Progress is what a heartbeat tells of the leader's history.
 type Progress struct {
 	Restores uint64
-	Start    Start  // the last one
+	Starts   Starts
 	Change   uint64 // the index of the last change; 0: not known
 }
 
 // Lacks reports whether the masters have started on less than an earlier heartbeat has shown. A restore does that on purpose,
 // and gives out no number twice.
 func (now *Progress) Lacks(was *Progress) bool {
-	return now.Restores == was.Restores && now.Start.Nonce != 0 && now.Start.Nonce != was.Start.Nonce && now.Start.Change < was.Change
+	// The first start since then counts: by a later one, the other history may have become the longer.
+	next := 1 + slices.IndexFunc(now.Starts, func(s Start) bool { return s.Nonce == was.Starts.Last().Nonce })
+	return now.Restores == was.Restores && next < len(now.Starts) && now.Starts[next].Change < was.Change
 }
 
 // Watch lets a client notice a rollback. It is safe for concurrent use.

@@ -95,8 +95,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	}
 	id := dfs.SessionID(req.Session)
 	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
-	start, change := s.hearing.Load().Progress()
-	out.LastChange, out.StartNonce, out.StartChange = change, start.Nonce, start.Change
+	out.Starts, out.LastChange = s.hearing.Load().Progress()
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
 	var phase meta.Phase

@@ -26,14 +26,14 @@ func (h *Hearing) noteStart() error {
 	return nil
 }
 
-// Progress returns the last start of all masters and the last change, for clients. Both are zero while the metadata may be
+// Progress returns the last starts of all masters and the last change, for clients. Both are zero while the metadata may be
 // an old copy that the admin is about to replace. h may be nil.
-func (h *Hearing) Progress() (start era.Start, change uint64) {
+func (h *Hearing) Progress() (starts string, change uint64) {
 	if h == nil || !h.guard.Vouched() || h.starts.Load() == nil {
-		return start, 0
+		return "", 0
 	}
 	if index, exact := h.group.Node().LastChange(); exact {
 		change = index
 	}
-	return h.starts.Load().Last(), change
+	return h.starts.Load().String(), change
 }

@@ -5,6 +5,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -88,7 +89,8 @@ type job struct {
 func (j *job) follow(c *mirrorpb.Copy, now int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if was := j.latest.Orders; j.interrupt != nil && (c.Orders.Edits != was.Edits || c.Orders.Promotes != was.Promotes) {
+	older := cmp.Or(cmp.Compare(c.Worker, j.latest.Worker), cmp.Compare(c.Serial, j.latest.Serial)) < 0 // the masters were rolled back
+	if was := j.latest.Orders; j.interrupt != nil && (older || c.Orders.Edits != was.Edits || c.Orders.Promotes != was.Promotes) {
 		j.interrupt()
 	}
 	j.latest, j.listed, j.listedAt = c, now, time.Now()

@@ -126,7 +126,7 @@ func (w *worker) remoteSite() *site {
 
 // work begins each round and verification when it is due.
 func (w *worker) work(ctx context.Context) {
-	for looked := time.Now(); ctx.Err() == nil; {
+	for looked := time.Now(); ctx.Err() == nil && !w.fs.Gateway().RolledBack(); { // the next worker reads the older state
 		orders := w.newest().Orders
 		w.tendVerification(ctx, orders)
 		left := w.untilDue(orders)

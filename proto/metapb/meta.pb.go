@@ -2139,8 +2139,7 @@ type HeartbeatReply struct {
 	MayRest          bool                   `protobuf:"varint,15,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`                            // the leader understands HeartbeatRequest.phase, and so will all later ones
 	Security         string                 `protobuf:"bytes,16,opt,name=security,proto3" json:"security,omitempty"`                                          // for a resting session, which does not watch the map: the setting of that name
 	LastChange       uint64                 `protobuf:"varint,17,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`                   // its index in the log; 0: not known
-	StartNonce       uint64                 `protobuf:"varint,18,opt,name=start_nonce,json=startNonce,proto3" json:"start_nonce,omitempty"`                   // names the last start of all masters; 0: none is known
-	StartChange      uint64                 `protobuf:"varint,19,opt,name=start_change,json=startChange,proto3" json:"start_change,omitempty"`                // last_change at that start
+	Starts           string                 `protobuf:"bytes,20,opt,name=starts,proto3" json:"starts,omitempty"`                                              // the last starts of all masters, as in the setting of that name
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2294,18 +2293,11 @@ func (x *HeartbeatReply) GetLastChange() uint64 {
 	return 0
 }
 
-func (x *HeartbeatReply) GetStartNonce() uint64 {
+func (x *HeartbeatReply) GetStarts() string {
 	if x != nil {
-		return x.StartNonce
+		return x.Starts
 	}
-	return 0
-}
-
-func (x *HeartbeatReply) GetStartChange() uint64 {
-	if x != nil {
-		return x.StartChange
-	}
-	return 0
+	return ""
 }
 
 // Work counts what a client has done for programs.
@@ -9467,7 +9459,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
 	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
-	"\astriped\x18\x0e \x03(\x04R\astriped\"\xef\x04\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\"\xcf\x04\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9492,10 +9484,8 @@ const file_meta_proto_rawDesc = "" +
 	"\bmay_rest\x18\x0f \x01(\bR\amayRest\x12\x1a\n" +
 	"\bsecurity\x18\x10 \x01(\tR\bsecurity\x12\x1f\n" +
 	"\vlast_change\x18\x11 \x01(\x04R\n" +
-	"lastChange\x12\x1f\n" +
-	"\vstart_nonce\x18\x12 \x01(\x04R\n" +
-	"startNonce\x12!\n" +
-	"\fstart_change\x18\x13 \x01(\x04R\vstartChange\"\xbb\x01\n" +
+	"lastChange\x12\x16\n" +
+	"\x06starts\x18\x14 \x01(\tR\x06startsJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +

@@ -20,12 +20,12 @@ const leftHistory = math.MaxUint64
 
 // SeesRollback notes a heartbeat, and reports whether the masters have gone back.
 func (k *Link) SeesRollback(r *metapb.HeartbeatReply) bool {
-	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Start: era.Start{Nonce: r.StartNonce, Change: r.StartChange}, Change: r.LastChange}
+	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Starts: era.ParseStarts(r.Starts), Change: r.LastChange}
 	if k.progress.RolledBack(now) {
 		return true
 	}
 	if j := k.life.Journal.Load(); now.Change != 0 && k.life.Journaled.Load() && !k.IsOfOtherHistory() {
-		j.Set(journal.SeenStart, now.Start.Nonce) // in this order, no kill in between looks like a rollback
+		j.Set(journal.SeenStart, now.Starts.Last().Nonce) // in this order, no kill in between looks like a rollback
 		j.Set(journal.SeenChange, now.Change)
 		j.Set(journal.SeenRestores, now.Restores)
 	}
@@ -42,21 +42,25 @@ func (k *Link) LeaveHistory() {
 // InheritHistory fails with ErrOtherHistory if the masters lack what the last process of the mount has seen.
 func (k *Link) InheritHistory(ctx context.Context) error {
 	j := k.life.Journal.Load()
-	was := &era.Progress{Restores: j.Get(journal.SeenRestores), Start: era.Start{Nonce: j.Get(journal.SeenStart)}, Change: j.Get(journal.SeenChange)}
+	was := &era.Progress{Restores: j.Get(journal.SeenRestores), Starts: era.Starts{{Nonce: j.Get(journal.SeenStart)}}, Change: j.Get(journal.SeenChange)}
 	if was.Change == 0 || j.Get(journal.Session) == 0 {
 		return nil
 	}
 	ctx, cancel := k.life.Bound(ctx)
 	defer cancel()
+	early := k.progress.Last() // before a planned takeover, the last process may have had a later heartbeat than this
 	for pause := range wait.Backoff(time.Millisecond, 50*time.Millisecond) {
-		if k.progress.Last() != nil { // the first heartbeat follows Dial at once
+		switch now := k.progress.Last(); {
+		case was.Change == leftHistory, k.IsOfOtherHistory(), now != early && now.Lacks(was):
+			return fmt.Errorf("%w: %w", journal.ErrHistory, ErrOtherHistory)
+		case now != nil && !now.Lacks(was):
+			return nil
+		case now != nil:
+			k.Beating.Wake()
+		}
+		if !wait.For(ctx, pause) {
 			break
-		} else if !wait.For(ctx, pause) {
-			return context.Cause(ctx)
 		}
 	}
-	if was.Change == leftHistory || k.progress.Last().Lacks(was) {
-		return fmt.Errorf("%w: %w", journal.ErrHistory, ErrOtherHistory)
-	}
-	return nil
+	return context.Cause(ctx)
 }

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs"
 	"dfs/rpc"
 )
@@ -42,3 +45,11 @@ func (k *Link) IsOfOtherHistory() bool { return errors.Is(k.Revocation(), ErrOth
 
 // ErrWithheld takes the place of a wait for one file during a takeover.
 var ErrWithheld = fmt.Errorf("the last fsyncs of the file are on chunk servers that do not answer: %w", dfs.EIO)
+
+// PauseAfter returns the pause after a failed heartbeat. A refusal comes at once, and would come again.
+func PauseAfter(err error) time.Duration {
+	if status.Code(err) == codes.PermissionDenied {
+		return time.Second
+	}
+	return BeatPause
+}

@@ -76,12 +76,16 @@ func (o *options) run(ctx context.Context) (err error) {
 	}
 	logger.Info("serving S3", "url", o.client.Mountpoint)
 	cli.NotifyReady(logger)
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-g.Done():
-		return errors.New("the gateway cannot accept connections")
+	for !c.Gateway().RolledBack() {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-g.Done():
+			return errors.New("the gateway cannot accept connections")
+		case <-time.After(time.Second):
+		}
 	}
+	return errors.New("the masters have gone back to old folders, so the gateway's caches are wrong: start it again")
 }
 
 // open listens, and finds the URL of the gateway.
