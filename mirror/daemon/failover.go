@@ -136,5 +136,6 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		s.Note = "only the snapshot " + name + " keeps the excluded files; apart from those, " + s.Note
 	}
 	r.accepted, s.Tried.Accepts = false, r.orders.Accepts
-	return w.report(ctx, s, &mirrorpb.ReportRequest{})
+	early, _ := settings.BlockPublic(r.Settings) // for a promotion before the first whole round, whose files are older
+	return w.report(ctx, s, &mirrorpb.ReportRequest{Settings: early})
 }

@@ -200,3 +200,18 @@ func TestRejoinAfterAPurgeReadsEverything(t *testing.T) {
 		source.promote(back)
 	})
 }
+
+func TestPromotionInTheFirstRoundOfARejoinSetsTheSettings(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		target.promote(id)
+		want := &adminpb.Schedule{EveryNanos: int64(7 * time.Hour), AllNanos: int64(24 * time.Hour)}
+		must(callAdmin(t.Context(), target.site, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: target.top, Set: want}))
+		target.write("new", 12<<20)
+		back := source.follow(target, true, 1<<20)
+		source.await(back, "progress", func(c *mirrorpb.Copy) bool { return c.State.Round.GetOff() > 0 })
+		source.promote(back)
+		if got := must(callAdmin(t.Context(), source.site, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: source.top})); got.Schedule.EveryNanos != want.EveryNanos {
+			t.Errorf("the schedule is %v", got)
+		}
+	})
+}
