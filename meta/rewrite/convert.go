@@ -315,6 +315,9 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 		}
 		return []member{{ino: job.Ino, layout: layout}}, nil
 	}
+	if found, err = c.misplacedVersions(ctx, v); err != nil {
+		return nil, err
+	}
 	linked := map[dfs.Ino]dfs.Layout{} // files with several names that are as one of their folders says
 	for ctx.Err() == nil {
 		p, err := nextPart(read, places)

@@ -45,21 +45,23 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 		return nil
 	})
 
-	// A conversion brings none back.
-	must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-		return errOf(adminpb.NewAdminClient(conn).StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Ino: 1}))
-	}))
-	s.cluster.Eventually("the end of the conversion", func() error {
-		return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			r, err := adminpb.NewAdminClient(conn).Jobs(ctx, &adminpb.JobsRequest{})
-			for _, j := range r.GetJobs() {
-				if j.Kind == "convert" && j.State != "done" {
-					return fmt.Errorf("%v", j)
+	convert := func() {
+		must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errOf(adminpb.NewAdminClient(conn).StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Ino: 1}))
+		}))
+		s.cluster.Eventually("the end of the conversion", func() error {
+			return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				r, err := adminpb.NewAdminClient(conn).Jobs(ctx, &adminpb.JobsRequest{})
+				for _, j := range r.GetJobs() {
+					if j.Kind == "convert" && j.State != "done" {
+						return fmt.Errorf("%v", j)
+					}
 				}
-			}
-			return err
+				return err
+			})
 		})
-	})
+	}
+	convert() // which brings none back
 	shows(t, s.root, "box?versions", "Key|StorageClass", "a/a STANDARD_IA a/b GLACIER_IR a/copy STANDARD_IA a/small STANDARD parts STANDARD_IA v STANDARD v STANDARD v STANDARD_IA")
 	if h, err := s.root.Do(io.Discard, http.MethodHead, "box/a/a", nil); h.Get("X-Amz-Storage-Class") != "STANDARD_IA" || *s.attr("box/a/a") != before {
 		t.Errorf("the file has changed, or the headers are %v, %v", h, err)
@@ -69,6 +71,13 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 	shows(t, s.root, "box?versions&prefix=a/a", "Key|StorageClass", "a/a STANDARD a/a STANDARD_IA a/a2 STANDARD")
 	must(t, s.root.Put("box/a/b", nil, "X-Amz-Copy-Source", "box/a/b", "X-Amz-Storage-Class", "STANDARD"))
 	shows(t, s.root, "box?prefix=a/b", "StorageClass", "STANDARD")
+
+	// Without the rules it brings all back, also old versions, under the same ids.
+	must(t, errOf(s.root.Do(io.Discard, http.MethodDelete, "box?lifecycle", nil)))
+	plain, err := s.root.Get("box?versions")
+	convert()
+	must(t, err, s.root.Put("box?lifecycle", rulesOf(to("STANDARD_IA", 99999)+to("GLACIER", 100000)))) // so classes would show
+	has(t, s.root, "box?versions", plain)
 }
 
 func TestTransitionsSpareSaferFolders(t *testing.T) {

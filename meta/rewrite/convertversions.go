@@ -1,0 +1,73 @@
+package rewrite
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
+)
+
+// misplacedVersions is misplaced for the old versions of objects, which no walk meets. Unlike snapshots, they may stay for ever.
+func (c *conversion) misplacedVersions(ctx context.Context, v meta.View) (found []member, _ error) {
+	top := c.now().Ino
+	buckets, err := versions.Folders(v.Rows)
+	for _, bucket := range buckets {
+		whole, wholeErr := liesIn(v, bucket, top)
+		part, partErr := liesIn(v, top, bucket)
+		err = cmp.Or(err, wholeErr, partErr)
+		for from, more := "", whole || part; more && err == nil; err = cmp.Or(err, ctx.Err()) {
+			var page []*row.OldVersion
+			page, err = versions.Scan(v.Rows, bucket, "", from, convertPage)
+			for more = len(page) == convertPage; len(page) > 0 && err == nil; page = page[1:] {
+				var m member
+				from = versions.Position(page[0].Key, page[0].Number)
+				if m, err = c.misplacedVersion(v, bucket, page[0]); m.ino != 0 {
+					found = append(found, m)
+				}
+			}
+		}
+	}
+	return found, err
+}
+
+// misplacedVersion goes by the folder of the key. If that is gone, nothing says that less redundancy is enough.
+func (c *conversion) misplacedVersion(v meta.View, bucket dfs.Ino, o *row.OldVersion) (none member, _ error) {
+	if o.Ino == 0 || c.isSkipped(o.Ino) {
+		return none, nil
+	}
+	above, _ := path.Split(object.Path(o.Key))
+	way := meta.Target{Folder: bucket, Below: above}
+	dir, n, err := v.Deepest(way)
+	if err == nil && !dir.IsDir() {
+		dir, n, err = v.Deepest(way.Prefix(n - 1))
+	}
+	file, fileErr := v.GetAttr(o.Ino)
+	inside, insideErr := liesIn(v, dir.Ino, c.now().Ino)
+	if err = cmp.Or(err, fileErr, insideErr); err != nil || !inside || !file.IsFile() {
+		return none, err
+	}
+	m := member{o.Ino, dir.Layout, dir.Ino}
+	if n < len(way.Names()) && m.layout.Parity() < file.Layout.Parity() {
+		m.layout = file.Layout
+	}
+	if k, err := c.storageOf(readingOf(v), m, m.layout); err != nil || k.as {
+		return none, err
+	}
+	return m, nil
+}
+
+// liesIn reports whether a folder is another one, or below it.
+func liesIn(v meta.View, inner, outer dfs.Ino) (bool, error) {
+	f, err := v.Latest(inner)
+	if f.Inode == nil || inner == outer {
+		return inner == outer, err
+	}
+	above, err := f.Ancestors(outer, v.Latest)
+	return slices.ContainsFunc(above, func(a meta.Version) bool { return a.Ino == outer }), err
+}
