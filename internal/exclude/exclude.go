@@ -21,10 +21,32 @@ func Parse(texts []string) (patterns [][]byte, err error) {
 	for _, text := range texts {
 		if text = strings.TrimRight(text, "/"); strings.Contains(text, "/") {
 			text = path.Clean("/" + text)
+		} else if text, err = withGoClasses(text); err != nil {
+			return nil, err
 		}
 		patterns = append(patterns, []byte(text))
 	}
 	return patterns, Check(patterns)
+}
+
+// withGoClasses rewrites the shell's [!a] as [^a]. path.Match would take its "!" for a member, and [:digit:] for seven.
+func withGoClasses(pattern string) (string, error) {
+	b, inClass := []byte(pattern), false
+	for i := 0; i < len(b)-1; i++ {
+		switch {
+		case b[i] == '\\':
+			i++
+		case b[i] == '[' && inClass && strings.IndexByte(":.=", b[i+1]) >= 0:
+			return "", fmt.Errorf("cannot exclude %q: write a class as a range, such as [0-9]", pattern)
+		case b[i] == '[' && !inClass:
+			if inClass = true; b[i+1] == '!' {
+				b[i+1] = '^'
+			}
+		case b[i] == ']':
+			inClass = false
+		}
+	}
+	return string(b), nil
 }
 
 // Check refuses patterns that are malformed, or too many.

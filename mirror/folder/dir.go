@@ -33,13 +33,12 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	if err := w.open(ctx, d); err != nil {
 		return err
 	}
-	switch both := r.Inode; {
+	switch {
 	case Unfinished(&d.attr):
 	case w.Staging == nil:
 		err = w.shut(ctx, &d.attr, &r.Inode, false)
-	default: // programs use it, so it keeps the rights that the old and the new files allow
-		both.Mode &= d.attr.Mode | ^uint32(0o077)
-		err = w.setRights(ctx, at, &d.attr, &both, false)
+	default:
+		err = w.narrow(ctx, d)
 	}
 	if err != nil {
 		return err
@@ -138,11 +137,8 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 			return err
 		}
 	}
-	if d.keeps && d.in != nil {
-		d.in.keeps = true
-		if err := w.keepShut(d); err != nil {
-			return err
-		}
+	if err := w.keepNarrow(d); err != nil {
+		return err
 	}
 	if d.area.top == d && d.area.work != nil {
 		if err := w.removeWork(ctx, d.area); err != nil {

@@ -37,7 +37,7 @@ type Options struct {
 	// These count only if the top is not InBase.
 	Delete  bool                   // remove the names that no record mentions
 	Keep    func(path string) bool // exempts a name from Delete, and from the removal of a folder above it
-	Guard   bool                   // such a name also keeps the folders above it from getting a wider mode
+	Guard   bool                   // such a name also keeps the folders above it from getting new readers
 	Compare bool                   // read a file that exists, and write only the bytes that differ
 	Staging *Staging               // change no bytes under a final name
 
@@ -135,9 +135,10 @@ type dir struct {
 	attr   dfs.Attr // as it was then
 	base   dfs.Ino  // the same folder in the snapshot; 0: it is new
 	area   *area
-	keeps  bool     // a name in or below it has stayed without a record
-	empty  bool     // it had no names
-	names  []uint64 // for Delete: hashes of the names that have a record
+	narrow *tree.Inode // its present rights, if those of the record would give its old files new readers
+	keeps  bool        // a name in or below it has stayed without a record
+	empty  bool        // it had no names
+	names  []uint64    // for Delete: hashes of the names that have a record
 }
 
 // place is a name in a folder. The top has neither.

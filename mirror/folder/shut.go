@@ -3,9 +3,11 @@ package folder
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/access"
 	"dfs/mirror/tree"
 )
 
@@ -49,11 +51,57 @@ func (w *writer) hidePast(ctx context.Context, a *dfs.Attr) error {
 	return err
 }
 
-// keepShut does not let a record open a folder with files that the source lacks. Their owner may have removed them just to open it.
-func (w *writer) keepShut(d *dir) error {
-	if !w.Guard || Unfinished(&d.attr) || d.record.Mode&^d.attr.Mode&0o011 == 0 {
+// narrow is shut for a folder that programs use: it keeps the rights that both its old and its new files allow.
+func (w *writer) narrow(ctx context.Context, d *dir) error {
+	both := d.record.Inode
+	both.Mode &= d.attr.Mode | ^uint32(0o077)
+	if w.Guard && !d.empty {
+		who, err := NewReader(ctx, w.fs, &d.attr, &d.record.Inode)
+		if who != "" {
+			d.narrow = &both
+			who, err = NewReader(ctx, w.fs, &d.attr, &both)
+		}
+		if err != nil {
+			return err
+		}
+		if who != "" || d.narrow != nil && hasXattr(both.Xattrs, dfs.XattrAccessACL) { // no mode admits just those whom both admit
+			both.Xattrs = slices.DeleteFunc(slices.Clone(both.Xattrs), func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL })
+			if both.Mode &^= 0o077; both.UID != d.attr.UID {
+				both.UID = 0
+			}
+		}
+	}
+	return w.setRights(ctx, d.place, &d.attr, &both, false)
+}
+
+// keepNarrow does not let a record open a folder with files that the source lacks. Their owner may have removed them just to open it.
+func (w *writer) keepNarrow(d *dir) error {
+	if d.keeps && d.in != nil {
+		d.in.keeps = true
+	}
+	if !d.keeps || d.narrow == nil {
 		return nil
 	}
-	d.record.Mode &= d.attr.Mode | ^uint32(0o077)
-	return w.lose(d.place, errors.New("its wider mode, which would open files that only the target has: add --delete, or run chmod there"))
+	d.record.Inode = *d.narrow
+	return w.lose(d.place, errors.New("its new permissions, which would open files that only the target has: remove those, or set the permissions yourself"))
+}
+
+// GateOf returns the permissions of a record.
+func GateOf(in *tree.Inode) access.Gate {
+	g := access.Gate{Attr: dfs.Attr{Mode: in.Mode, UID: in.UID, GID: in.GID}}
+	if i := slices.IndexFunc(in.Xattrs, func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL }); i >= 0 {
+		g.ACL, g.Flags = in.Xattrs[i].Value, dfs.FlagAccessACL
+	}
+	return g
+}
+
+// NewReader names somebody who cannot enter a folder, and could with the permissions of a record; empty if there is nobody.
+func NewReader(ctx context.Context, fs *client.FS, folder *dfs.Attr, want *tree.Inode) (_ string, err error) {
+	today, inside := access.Gate{Attr: *folder}, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}
+	if today.Flags&dfs.FlagAccessACL != 0 {
+		if today.ACL, err = fs.GetXattr(ctx, root, today.Ino, dfs.XattrAccessACL); err != nil {
+			return "", err
+		}
+	}
+	return access.NewReader([]access.Gate{today}, []access.Gate{GateOf(want)}, inside), nil
 }

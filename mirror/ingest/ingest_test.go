@@ -380,6 +380,12 @@ func opensNoLeftover(r *rig) {
 	r.sh("rm d/sub/f; chmod 755 d")
 	r.run("d")
 	r.is(r.stat("d").Mode&0o777, 0o700)
+	r.is(r.tryWith(func(e *entry) {
+		if e.path == "d" && e.Kind == tree.Enter {
+			e.Mode, e.UID = dfs.TypeDir|0o700, 4242
+		}
+	}), nil)
+	r.is([]any{r.lost, r.stat("d").UID}, "[[d] 0]")
 	r.spec.Delete = true
 	r.run()
 	r.is(r.stat("d").Mode&0o777, 0o755)

@@ -22,14 +22,6 @@ import (
 // Grants returns a test for the folders below a top to which mounts, S3 keys or buckets are limited.
 type Grants func(top dfs.Ino) (func(folder *dfs.Attr) bool, error)
 
-func gateOf(in *tree.Inode) access.Gate {
-	g := access.Gate{Attr: dfs.Attr{Mode: in.Mode, UID: in.UID, GID: in.GID}}
-	if i := slices.IndexFunc(in.Xattrs, isACL); i >= 0 {
-		g.ACL, g.Flags = in.Xattrs[i].Value, dfs.FlagAccessACL
-	}
-	return g
-}
-
 // refuseNewReaders looks at each folder of the backup that the target has already, before anything changes.
 func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	granted, err := grants(b.top.Ino)
@@ -37,7 +29,7 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		return err
 	}
 	const next = "Nothing was changed: restore into a new folder, or add --allow-new-readers"
-	return b.walk(ctx, func(e *entry) (err error) {
+	return b.walk(ctx, func(e *entry) error {
 		if e.Kind != tree.Enter || e.err != nil {
 			return nil
 		} else if e.in == nil {
@@ -48,11 +40,8 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		} else if uint64(e.old.Ino) != e.ID && granted(&e.old) {
 			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path, next)
 		}
-		today, inside := access.Gate{Attr: e.old}, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}
-		if today.Flags&dfs.FlagAccessACL != 0 {
-			today.ACL, err = b.fs.GetXattr(ctx, root, today.Ino, dfs.XattrAccessACL)
-		}
-		if who := access.NewReader([]access.Gate{today}, []access.Gate{gateOf(&e.Inode)}, inside); err == nil && who != "" && today.Size > 0 {
+		who, err := folder.NewReader(ctx, b.fs, &e.old, &e.Inode)
+		if who != "" && e.old.Size > 0 {
 			return cli.Refusedf("the old permissions of %q would open its present files to %s. %s", e.path, who, next)
 		}
 		return err
@@ -64,7 +53,7 @@ func (b *backup) partIsBelowClosed(ctx context.Context) bool {
 	for at, open := path.Clean("/"+string(b.Only)), errors.New("all can enter it"); at != "/"; {
 		at = path.Dir(at)
 		if !errors.Is(b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error {
-			if !gateOf(&r.Inode).AdmitsAll(access.Exec) {
+			if !folder.GateOf(&r.Inode).AdmitsAll(access.Exec) {
 				return dfs.EACCES
 			}
 			return open

@@ -121,7 +121,7 @@ var table = []row{
 	{"s3/gateway", ". s3/lifecycle object/policy object client client/files client/objects rpc proto/metapb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"mirror/tree", "."},
-	{"mirror/folder", ". client mirror/tree"},
+	{"mirror/folder", ". client mirror/tree internal/access"},
 	{"mirror/ingest", ". object client mirror/* internal/*"},
 	{"mirror/cmd/*", ". auth client mirror/* internal/* rpc proto/mirrorpb"},
 	{"mirror/snapshot", ". client client/fetch mirror/tree proto/mirrorpb"},
