@@ -59,7 +59,7 @@ type job struct {
 
 	skipped     map[string]bool
 	going       []string               // the last name that was counted as removed, and such folders above it
-	keepsObject func(path string) bool // of a bucket
+	keepsObject func(path string) bool // of a bucket, or of the repository
 	private     bool                   // a folder above the source keeps some users out
 	unsure      bool                   // the source may have names that the job does not know
 

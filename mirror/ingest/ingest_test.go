@@ -313,10 +313,22 @@ func restores(r *rig) {
 	done := must(restore())
 	r.is([]any{string(done.Settings), r.names(""), r.read("f"), r.stat("f").Layout, r.lost}, "[settings [f] one copies=2 []]")
 
+	key := "box/" + must(repo.KeyFile(r.Context()))
+	must(r.fs.MkdirAll(r.Context(), root, r.at("box/keys"), 0o755))
+	for _, name := range []string{key, "box/config", "surplus"} {
+		r.is(r.fs.WriteFile(r.Context(), root, r.at(name), nil, 0o644), nil)
+	}
+	r.spec.Delete = true
+	must(restore())
+	r.is([]any{r.names(""), r.names("box")}, "[[box f] [config keys]]")
+
 	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
 	r.spec.At, r.spec.Exclude = time.Time{}, nil
+	_, err := restore()
+	r.is([]any{strings.Contains(fmt.Sprint(err), "the last copy"), r.names("")}, "[true [box f]]")
+	r.spec.Delete = false
 	must(restore())
-	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[cache f] one [f]]")
+	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[box cache f] one [f]]")
 
 	r.is(r.fs.WriteFile(r.Context(), root, r.at("cache/newer"), nil, 0o644), nil)
 	must(r.fs.SetAttr(r.Context(), root, r.stat("cache").Ino, client.SetAttr{Mode: new(uint32(0o700))}))

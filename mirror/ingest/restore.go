@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,11 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	}
 	if len(j.missing) == 0 && j.top.Size > 0 && j.Confirmed && !j.NewReaders {
 		if err := b.refuseNewReaders(ctx, grants); err != nil {
+			return Restored{}, err
+		}
+	}
+	if len(j.missing) == 0 && j.top.Size > 0 && j.Confirmed && j.Delete {
+		if err := cmp.Or(b.spareRepository(ctx), b.refuseDamage(ctx)); err != nil {
 			return Restored{}, err
 		}
 	}

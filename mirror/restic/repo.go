@@ -9,6 +9,7 @@
 package restic
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -155,6 +156,15 @@ func (r *Repo) checkPresent(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", r.store, ErrReplaced)
 	}
 	return err
+}
+
+// KeyFile returns the path of a file that only this repository and its copies have.
+func (r *Repo) KeyFile(ctx context.Context) (string, error) {
+	ids, err := r.list(ctx, keysDir)
+	if len(ids) == 0 {
+		return "", cmp.Or(err, r.damaged(keysDir, fs.ErrNotExist))
+	}
+	return ids[0].in(keysDir), err
 }
 
 func (r *Repo) findKey(ctx context.Context, password string) (*key, error) {
