@@ -212,6 +212,7 @@ func TestConversionsLoseNothing(t *testing.T) {
 		}
 		var server dfs.Server
 		random(rng, reflect.ValueOf(&server))
+		server.Class %= dfs.ClassesMax
 		server.Leaving, server.Weighted, server.Until, server.Told = false, false, 0, 0 // they stay with the masters
 		if got := ServerFromProto(ServerToProto(server)); got != server {
 			t.Errorf("server %+v became %+v", server, got)
