@@ -380,6 +380,9 @@ func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	for _, name := range slices.Sorted(maps.Keys(c.Reopened.Tightened)) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "public access to %s is blocked until you put its own block back: aws s3api put-public-access-block --bucket %[1]s --public-access-block-configuration %s\n", cli.Printable(name), c.Reopened.Tightened[name])
 	}
+	if folders := c.Reopened.Demoted; len(folders) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "these folders are read-only, because their mirrors may have taken over; if not, run 'dfs mirror promote' for them here: %s\n", cli.Printable(strings.Join(folders, ", ")))
+	}
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")
 	}

@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
 )
 
 // Reopened is the access that a restore brings back. Nothing says which of it an admin has ended since the backup.
@@ -23,6 +24,8 @@ type Reopened struct {
 	Blocked  []string // the buckets that the restore has closed to the public, and that had no block
 
 	Tightened map[string]string // those that had a weaker block, with that block as the AWS CLI takes it
+
+	Demoted []string // the sources of mirrors, which the restore has made read-only
 }
 
 // survey fills the lists, and returns the changes that block public access. Gateways reconnect before an admin can look.
@@ -61,6 +64,23 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 	for _, names := range [][]string{r.Keys, r.LostKeys, r.Buckets, r.Blocked} {
 		slices.Sort(names)
 	}
+	return append(ops, r.demoteSources(v)...)
+}
+
+// demoteSources has the leader close each folder that another cluster follows. That may have taken over since the backup.
+func (r *Reopened) demoteSources(v meta.View) (ops []meta.Op) {
+	_ = v.EachEntry(meta.CopyTable, 0, func(e meta.Entry) (_ bool, err error) {
+		c := &mirrorpb.Copy{}
+		if proto.Unmarshal(e.Value, c) != nil || c.Kind != mirrorpb.Copy_SOURCE || c.Fence != mirrorpb.Copy_OPEN {
+			return true, nil
+		}
+		c.Fence, e.Revision = mirrorpb.Copy_CLOSING, e.Revision+1
+		if e.Value, err = proto.Marshal(c); err == nil {
+			ops, r.Demoted = append(ops, &meta.PutEntries{Entries: []meta.Entry{e}}), append(r.Demoted, string(c.Path))
+		}
+		return true, nil
+	})
+	r.Demoted = slices.Compact(slices.Sorted(slices.Values(r.Demoted)))
 	return ops
 }
 

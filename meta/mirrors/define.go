@@ -194,6 +194,10 @@ func (l *Leader) finishClosing(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb
 		if err != nil {
 			return nil, err
 		}
+	} else if areaAt(c.Folder) != 0 { // a restore of the metadata demotes a source that may be no area yet
+		if err := l.cfg.History.MakeArea(ctx, dfs.Ino(c.Folder)); err != nil {
+			return nil, err
+		}
 	}
 	return l.closeFence(ctx, c.Id)
 }

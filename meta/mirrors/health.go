@@ -79,6 +79,9 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 		message = fmt.Sprintf(" is %v old", l.age(c.State.FreshNanos).Round(time.Second))
 	}
 	switch {
+	case l.restoredSince(c) && c.Fence != mirrorpb.Copy_OPEN:
+		return " may have taken over before the metadata was restored, so the folder is read-only",
+			"to go on with the mirror's newer files, promote it, and run 'dfs mirror add --rejoin' here; else 'dfs mirror promote' here, and 'dfs mirror accept' there"
 	case l.restoredSince(c):
 		return " has had no round since the metadata was restored, and both folders may take writes",
 			"run 'dfs mirror list' at the other cluster; if that was promoted, 'dfs mirror add --rejoin' here; else save its newer files, and 'dfs mirror accept' there"

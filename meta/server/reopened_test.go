@@ -30,7 +30,7 @@ func TestRestoreNamesWhatItOpensAgain(t *testing.T) {
 		t.Fatal(err, failed)
 	}
 	c, err := masterdir.RestoreBackup(&b, masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9"})
-	if got := fmt.Sprint(c.Reopened); err != nil || got != "{true [ann] [] [open] [open private] map[partly:BlockPublicAcls=false,IgnorePublicAcls=false,BlockPublicPolicy=true,RestrictPublicBuckets=false]}" {
+	if got := fmt.Sprint(c.Reopened); err != nil || got != "{true [ann] [] [open] [open private] map[partly:BlockPublicAcls=false,IgnorePublicAcls=false,BlockPublicPolicy=true,RestrictPublicBuckets=false] []}" {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
