@@ -65,7 +65,7 @@ func (v View) Latest(folder dfs.Ino) (Version, error) {
 
 // Ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
 func (f Version) Ancestors(top dfs.Ino, read func(dfs.Ino) (Version, error)) (list []Version, err error) {
-	for f.Ino != top && f.Ino != dfs.RootIno && !slices.ContainsFunc(list, func(a Version) bool { return a.Ino == f.Parent }) {
+	for seen := map[dfs.Ino]bool{}; f.Ino != top && f.Ino != dfs.RootIno && !seen[f.Parent]; seen[f.Ino] = true {
 		if f, err = read(f.Parent); err != nil || f.Inode == nil {
 			break
 		}
