@@ -35,6 +35,13 @@ const PolicySetting = "policy"
 // OwnerSetting is the name of the setting that has the id of the key that has made a bucket.
 const OwnerSetting = "owner"
 
+// If the request for a listing has the number of the gateway's cluster in ClusterHeader, the answer has the inode of the bucket in
+// FolderHeader. So an import knows that it would write into its own source.
+const (
+	ClusterHeader = "X-Dfs-Cluster"
+	FolderHeader  = "X-Dfs-Folder"
+)
+
 // LifecycleSetting is the name of the setting that has the lifecycle rules of a bucket.
 const LifecycleSetting = "lifecycle"
 

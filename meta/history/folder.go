@@ -128,14 +128,20 @@ func (k *Keeper) FolderSchedule(ctx context.Context, req *adminpb.FolderSchedule
 	}
 	out := &adminpb.FolderScheduleReply{}
 	return out, k.group.ReadLong(ctx, func(v meta.View) error {
-		s, err := v.ScheduleIn(area)
-		if whole := scheduleOf(k.group.Map()); s.Area == 0 {
-			s.Schedule = meta.Schedule{Every: whole.every, All: whole.all, Hourly: whole.hourly, Daily: whole.daily}
-		}
+		s, err := ScheduleIn(v, k.group.Map(), area)
 		path, pathErr := v.AreaPath(max(s.Area, dfs.RootIno))
 		out.Schedule = scheduleToProto(&s, path)
 		return cmp.Or(err, pathErr)
 	})
+}
+
+// ScheduleIn is meta.View.ScheduleIn, with the times also of the whole file system's schedule.
+func ScheduleIn(v meta.View, m *dfs.ClusterMap, area dfs.Ino) (meta.AreaSchedule, error) {
+	s, err := v.ScheduleIn(area)
+	if whole := scheduleOf(m); s.Area == 0 {
+		s.Schedule = meta.Schedule{Every: whole.every, All: whole.all, Hourly: whole.hourly, Daily: whole.daily}
+	}
+	return s, err
 }
 
 func (k *Keeper) putSchedule(ctx context.Context, op *meta.PutSchedule) error {

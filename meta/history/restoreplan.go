@@ -103,18 +103,20 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		other[u.Path] = !u.Same
 	}
 	then, target := v.At(snapshot), place.Path()
-	// cred is nil for a bucket, whose policy can let anybody in.
-	add := func(kind, name, root string, made int64, cred *dfs.Cred) {
-		at := path.Clean("/" + root)
+	return EachS3Root(v, func(r S3Root) error {
+		kind, name, at := "S3 key", r.Name, path.Clean("/"+r.Path)
+		if r.Cred == nil {
+			kind = "users of the bucket"
+		}
 		if !liesIn(at, target) && !liesIn(target, at) {
-			return
+			return nil
 		}
 		if source := sourceFor(v, snapshot, place, at); source != 0 && then.LayWithin(source, at) != nil {
 			p.addReader("the %s %q, because the files were outside %q then", kind, name, at)
-			return
+			return nil
 		}
-		if made < s.Time.Sec {
-			return
+		if r.Made < s.Time.Sec {
+			return nil
 		}
 		old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: at[1:]}) // either may be missing
 		now, _ := v.Walk(dfs.RootIno, at)
@@ -123,21 +125,31 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		}
 		if other[at] {
 			p.addReader("the %s %q, because %q is another folder today", kind, name, at)
-		} else if old.IsDir() && (!now.IsDir() || cred != nil && then.CouldReach(old.Ino, cred) != nil) {
+		} else if old.IsDir() && (!now.IsDir() || r.Cred != nil && then.CouldReach(old.Ino, r.Cred) != nil) {
 			p.addReader("the %s %q, which is newer than the snapshot", kind, name)
 		}
-	}
+		return nil
+	})
+}
+
+// S3Root is the folder to which an access key or a bucket is limited.
+type S3Root struct {
+	Name, Path string
+	Made       int64
+	Cred       *dfs.Cred // nil for a bucket, whose policy can let anybody in
+}
+
+// EachS3Root calls fn for all keys and buckets, with their paths of today.
+func EachS3Root(v meta.View, fn func(S3Root) error) error {
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, key)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(key.Actor.GetFolder()), string(key.Actor.GetPath()))
-		add("S3 key", key.Name, at, key.Made, new(rpc.CredFromProto(key.Actor.GetCred())))
-		return true, cmp.Or(err, pathErr)
+		return true, cmp.Or(err, pathErr, fn(S3Root{key.Name, at, key.Made, new(rpc.CredFromProto(key.Actor.GetCred()))}))
 	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, bucket)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(bucket.Folder), string(bucket.Path))
-		add("users of the bucket", bucket.Name, at, bucket.Made, nil)
-		return true, cmp.Or(err, pathErr)
+		return true, cmp.Or(err, pathErr, fn(S3Root{bucket.Name, at, bucket.Made, nil}))
 	}))
 }
 

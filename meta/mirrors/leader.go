@@ -29,6 +29,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/history"
+	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -39,6 +40,7 @@ const copiesMax = 200
 type Config struct {
 	History    *history.Keeper
 	Certs      *certs.Leader
+	SetConfig  func(context.Context, *adminpb.SetConfigRequest) (*adminpb.SetConfigReply, error)
 	EndSession func(context.Context, dfs.SessionID) error
 }
 

@@ -5,16 +5,13 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/certs"
 	"dfs/meta/delta"
-	"dfs/meta/keys"
+	"dfs/meta/history"
 	"dfs/meta/row"
-	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -53,21 +50,14 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 			}
 			return err
 		}
-		addRoot := func(folder uint64, was []byte) error {
-			now, pathErr := keys.PathOf(v, dfs.Ino(folder), string(was))
-			at, err := v.Walk(dfs.RootIno, now)
-			if err = cmp.Or(pathErr, err); err != nil || !at.IsDir() || at.Ino.IsHidden() {
+		return cmp.Or(v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
+			return true, add(dfs.Ino(row.Number(k, 0)), true)
+		}), history.EachS3Root(v, func(r history.S3Root) error {
+			at, err := v.Walk(dfs.RootIno, r.Path)
+			if err != nil || !at.IsDir() || at.Ino.IsHidden() {
 				return meta.FailureOf(err)
 			}
 			return add(at.Ino, false)
-		}
-		key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
-		return cmp.Or(v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
-			return true, add(dfs.Ino(row.Number(k, 0)), true)
-		}), v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
-			return true, cmp.Or(proto.Unmarshal(e.Value, key), addRoot(key.GetActor().GetFolder(), key.GetActor().GetPath()))
-		}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
-			return true, cmp.Or(proto.Unmarshal(e.Value, bucket), addRoot(bucket.GetFolder(), bucket.GetPath()))
 		}))
 	})
 	if err != nil {

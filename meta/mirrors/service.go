@@ -52,6 +52,11 @@ func (s *Service) Control(ctx context.Context, req *mirrorpb.ControlRequest) (*m
 	return serve(ctx, s, (*Leader).control, req)
 }
 
+// Inherit implements mirrorpb.MirrorsServer.
+func (s *Service) Inherit(ctx context.Context, req *mirrorpb.InheritRequest) (*mirrorpb.InheritReply, error) {
+	return serve(ctx, s, (*Leader).inherit, req)
+}
+
 // Grants implements mirrorpb.MirrorsServer.
 func (s *Service) Grants(ctx context.Context, req *mirrorpb.GrantsRequest) (*mirrorpb.GrantsReply, error) {
 	return serve(ctx, s, (*Leader).grants, req)

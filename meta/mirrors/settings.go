@@ -60,9 +60,7 @@ func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byt
 	schedules, schedulesErr := v.Schedules(0, math.MaxInt)
 	for _, s := range schedules {
 		if p := pathOf(s.Area); len(p) > 0 && s.Own {
-			out.Schedules = append(out.Schedules, &mirrorpb.Settings_Schedule{
-				Path: p, EveryNanos: int64(s.Every), AllNanos: int64(s.All), HourlyNanos: int64(s.Hourly), DailyNanos: int64(s.Daily),
-			})
+			out.Schedules = append(out.Schedules, scheduleSetting(p, s.Schedule))
 		}
 	}
 	limits, limitsErr := v.HistoryLimits()
@@ -73,13 +71,14 @@ func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byt
 	}
 	rules, rulesErr := aging.List(v)
 	config, configErr := v.Config()
+	out.Classes = (&dfs.ClusterMap{Settings: config}).Classes()
 	for _, r := range rules {
 		if p := pathOf(r.Folder); len(p) > 0 {
-			policy := (&dfs.ClusterMap{Settings: config}).Classes().Policy(r.Layout)
+			policy := dfs.Classes(out.Classes).Policy(r.Layout)
 			out.Aging = append(out.Aging, &mirrorpb.Settings_Aging{Path: p, AfterSeconds: int64(r.After.Seconds()), Policy: policy})
 		}
 	}
-	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
+	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
 	return proto.Marshal(out)

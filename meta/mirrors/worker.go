@@ -45,7 +45,7 @@ func (l *Leader) list(ctx context.Context, req *mirrorpb.ListRequest) (*mirrorpb
 }
 
 func textsOf(s *mirrorpb.State) []*string {
-	return []*string{&s.Error, &s.VerifyError, &s.Differs, &s.Note}
+	return []*string{&s.Error, &s.VerifyError, &s.Differs, &s.Note, &s.Unheld}
 }
 
 func (l *Leader) unattended() bool {

@@ -13,6 +13,7 @@ import (
 	"dfs/mirror/snapshot"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
 )
 
 // openRepository creates one only for a new backup. A repository that has gone may be a disk that is not mounted.
@@ -35,12 +36,17 @@ func (w *worker) openRepository(ctx context.Context, accepted bool) error {
 		err = restic.ErrReplaced
 	}
 	switch {
-	case errors.Is(err, restic.ErrNoRepository), errors.Is(err, restic.ErrReplaced):
-		return fmt.Errorf("%w: bring the old one back, or run 'dfs backup accept' to begin anew", err)
 	case errors.Is(err, restic.ErrPassword), errors.Is(err, store.ErrDenied) && p.Endpoint != "":
 		return fmt.Errorf("%w: run 'dfs backup add' again with the right secrets", err)
 	case err == nil:
 		w.repo, s.Repository = repo, repo.ID()
+	}
+	return askForRepository(err)
+}
+
+func askForRepository(err error) error {
+	if errors.Is(err, restic.ErrNoRepository) || errors.Is(err, restic.ErrReplaced) {
+		return question{fmt.Errorf("%w: bring the old one back, or run 'dfs backup accept' to begin anew", err), mirrorpb.State_REPOSITORY}
 	}
 	return err
 }
@@ -53,7 +59,7 @@ func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 	} else if errors.Is(err, restic.ErrDamaged) { // which must not stop new backups
 		return nil, nil
 	}
-	return nil, err
+	return nil, askForRepository(err)
 }
 
 func (w *worker) writeBackup(ctx context.Context, r *round) error {
@@ -67,17 +73,18 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
 	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove &&
 		slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
-	if r.backup = w.state.Backup; err != nil || same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
+	if r.backup = w.state.Backup; err != nil {
 		return err
+	} else if same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
+		return w.repo.CheckBase(ctx, *parent)
 	}
 	tags := append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number))
 	if r.ClosedAbove {
 		tags = append(tags, restic.PrivateTag)
 	}
 	return w.transfer(ctx, w.home, d, "copying", snapshot.Options{Settings: r.Settings}, func(records tree.Source) error {
-		// restic forget groups by host and path, so the host must not depend on where the daemon runs.
 		made, _, err := w.repo.Backup(ctx, records, restic.Options{
-			Parent: parent, Time: time.Unix(0, r.to.TimeNanos), Path: string(r.Path), Host: fmt.Sprintf("dfs-%016x", r.Origin.Cluster),
+			Parent: parent, Time: time.Unix(0, r.to.TimeNanos), Path: string(r.Path), Host: restic.HostOf(r.Origin.Cluster),
 			Tags: tags,
 		})
 		if r.changed, r.backup, w.state.Note = true, made.ID.String(), ""; w.repo.KeepsLocks() {

@@ -66,7 +66,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 	}
 	if c.PromoteTo != 0 {
-		encoded, _ = settings.BlockPublic(encoded)
+		encoded, _ = settings.Disarm(encoded)
 	}
 	w.copying.Store(newMeter("setting quotas"))
 	refused, err := settings.Apply(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), encoded)
@@ -96,12 +96,14 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		return err
 	}
 	followed := theirs.GetOrigin().GetCluster() == own.Origin.Cluster && theirs.GetOrigin().GetFolder() == c.Folder
-	if !followed && !r.accepted {
-		return errors.New("the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
-	}
 	lacks := followed && !bytes.Equal(theirs.Excluded, hashOfPatterns(nil))
-	if lacks && !r.accepted {
-		return errors.New("the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
+	if !followed {
+		err = r.ask(mirrorpb.State_ORIGIN, "the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
+	} else if lacks {
+		err = r.ask(mirrorpb.State_REJOIN, "the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
+	}
+	if err != nil {
+		return err
 	}
 	name := time.Unix(0, c.AddedNanos).UTC().Format("before-rejoin-2006-01-02T15:04:05.000Z")
 	kept, err := callAdmin(ctx, w.home, adminpb.AdminClient.CreateFolderSnapshot, &adminpb.CreateFolderSnapshotRequest{
@@ -136,6 +138,6 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		s.Note = "only the snapshot " + name + " keeps the excluded files; apart from those, " + s.Note
 	}
 	r.accepted, s.Tried.Accepts = false, r.orders.Accepts
-	early, _ := settings.BlockPublic(r.Settings) // for a promotion before the first whole round, whose files are older
+	early, _ := settings.Disarm(r.Settings) // for a promotion before the first whole round, whose files are older
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Settings: early})
 }

@@ -8,23 +8,19 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/mirror/folder"
+	"dfs/mirror/settings"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
 )
 
 var errAnew = errors.New("the round needs a new snapshot")
-
-// Questions that a round asks by its error.
-const (
-	askOpen    = "the folder gets the mode of its source, and would be open to more users here"
-	askTenants = "this round cannot follow moves"
-)
 
 // holdAtHome is for the snapshots of the mirror's own folder.
 func (w *worker) holdAtHome(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb.HoldReply, error) {
@@ -51,10 +47,9 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
 	case own.PrivateAbove || !hidden && (r.Closed || !own.Closed):
-	case r.answers(askOpen):
-		s.MayOpen = hidden
 	default:
-		err = errors.New(askOpen + ": close a folder above it, or run 'dfs mirror accept'")
+		err = r.ask(mirrorpb.State_OPEN, "the folder gets the mode of its source, and would be open to more users here: close a folder above it, or run 'dfs mirror accept'")
+		s.MayOpen = hidden && err == nil
 	}
 	return err
 }
@@ -91,8 +86,8 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		if d.Empty() {
 			return nil
 		}
-		if !d.Based() && !r.answers(askTenants) {
-			if err := w.spareTenants(ctx); err != nil {
+		if !d.Based() {
+			if err := w.spareTenants(ctx, r); err != nil {
 				return err
 			}
 		}
@@ -108,6 +103,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		return err
 	}
 	failures := s.Failures
+	o.Classes = settings.Classes(r.Settings)
 	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
 	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
 	if errors.Is(err, dfs.EDQUOT) {
@@ -123,12 +119,12 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 }
 
 // spareTenants stops a round without a base if somebody is limited to a folder in the mirror. That name may be another tenant's by now.
-func (w *worker) spareTenants(ctx context.Context) error {
+func (w *worker) spareTenants(ctx context.Context, r *round) error {
 	grants, err := call(ctx, w.home, mirrorpb.MirrorsClient.Grants, &mirrorpb.GrantsRequest{Top: w.copy.Folder})
 	if len(grants.GetFolders()) == 0 {
 		return err
 	}
-	return fmt.Errorf(askTenants+", so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders), grants.Example)
+	return r.ask(mirrorpb.State_TENANTS, "this round cannot follow moves, so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders), grants.Example)
 }
 
 // recount finds what a round has replaced that took several tries. The last try has seen only a part, and has replaced bytes of the others.
@@ -157,6 +153,14 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 		if o.Base, err = w.home.topIn(ctx, w.copy.Folder, base); err != nil {
 			return done, err
 		}
+	}
+	o.Lost = func(path string, err error) error {
+		if !errors.Is(err, folder.ErrPolicy) {
+			return err
+		}
+		w.logger.Warn("a folder has not got the storage policy of its source", "folder", path, "err", err)
+		w.state.Unheld = strings.ToValidUTF8(fmt.Sprintf("%.200q: %v", path, err), "?")
+		return nil
 	}
 	write := func(o folder.Options, skip int64) error {
 		return w.transfer(ctx, from, d, step, snapshot.Options{Skip: skip, OnlyData: true}, func(records tree.Source) error {
@@ -204,7 +208,7 @@ func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
 	for _, from := range bases {
 		var d *snapshot.Delta
 		if d, err = w.home.delta(ctx, w.copy.Folder, from, to.Snapshot, excluded); err == nil {
-			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{Shares: d.Top()})
+			_, err = w.apply(ctx, w.home, d, from, "rolling back", folder.Options{Shares: d.Top(), Classes: w.fs.ClusterMap().Classes()})
 		}
 		if !errors.Is(err, tree.ErrBase) {
 			break

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -32,8 +31,8 @@ const (
 type round struct {
 	*mirrorpb.HoldReply
 	orders   *mirrorpb.Orders
-	accepted bool   // an admin has confirmed whatever is unexpected
-	asked    string // the error that the admin has seen
+	accepted bool                    // an admin has said so since the last try
+	asked    mirrorpb.State_Question // by that try
 	resumed  bool
 	from     uint64 // 0: the copy has no base that it can trust
 	to       *mirrorpb.Snapshot
@@ -46,9 +45,21 @@ type round struct {
 	lost    int64 // bytes that are replaced or removed
 }
 
+// question is an error that an admin can answer by an ACCEPT.
+type question struct {
+	error
+	about mirrorpb.State_Question
+}
+
 // answers reports whether an admin has accepted after a certain question. An answer to another one must not open or remove files.
-func (r *round) answers(question string) bool {
-	return r.accepted && strings.Contains(r.asked, question)
+func (r *round) answers(q mirrorpb.State_Question) bool { return r.accepted && r.asked == q }
+
+// ask returns nil if an admin has answered the question.
+func (r *round) ask(q mirrorpb.State_Question, format string, args ...any) error {
+	if r.answers(q) {
+		return nil
+	}
+	return question{fmt.Errorf(format, args...), q}
 }
 
 func nonce() uint64 { return rand.Uint64() | 1 }
@@ -117,14 +128,17 @@ func (w *worker) sourceTurned(ctx context.Context) bool {
 }
 
 func (w *worker) round(ctx context.Context, orders *mirrorpb.Orders) error {
-	r := &round{orders: orders, accepted: orders.Accepts > w.state.Tried.Accepts, asked: w.state.Error}
+	r := &round{orders: orders, accepted: orders.Accepts > w.state.Tried.Accepts}
+	if w.state.Error != "" {
+		r.asked = w.state.Question
+	}
 	if w.secrets == nil {
 		return fmt.Errorf("the cluster has lost the key to its secrets: give them again with 'dfs %s add'", w.copy.Noun())
 	}
 	write := w.writeBackup
 	if w.isMirror() {
 		write = w.writeMirror
-	} else if err := w.openRepository(ctx, r.accepted); err != nil {
+	} else if err := w.openRepository(ctx, r.answers(mirrorpb.State_REPOSITORY)); err != nil {
 		return err
 	}
 	if err := w.begin(ctx, r); err != nil {
@@ -154,18 +168,18 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	if err != nil {
 		return err
 	}
-	if why := otherOrigin(s.Origin, r.Origin); why != "" && !r.accepted {
-		return fmt.Errorf("%s, and may lack files that the copy has: to follow it all the same, run 'dfs %s accept'", why, w.copy.Noun())
-	} else if why != "" {
+	if why := otherOrigin(s.Origin, r.Origin); why != "" {
+		if err := r.ask(mirrorpb.State_ORIGIN, "%s, and may lack files that the copy has: to follow it all the same, run 'dfs %s accept'", why, w.copy.Noun()); err != nil {
+			return err
+		}
 		s.Origin, s.Base, s.Round = nil, nil, nil
-	}
-	if s.SourcePath != nil && !bytes.Equal(s.SourcePath, hash(string(r.Path))) && !r.accepted {
-		return fmt.Errorf("the source has moved to %.200q, and nothing copies what is at its old path: to follow it, run 'dfs %s accept'", r.Path, w.copy.Noun())
+	} else if s.SourcePath != nil && !bytes.Equal(s.SourcePath, hash(string(r.Path))) && !r.accepted { // an admin who has moved it may answer first
+		return r.ask(mirrorpb.State_MOVED, "the source has moved to %.200q, and nothing copies what is at its old path: to follow it, run 'dfs %s accept'", r.Path, w.copy.Noun())
 	}
 	s.Origin, s.SourcePath = cmp.Or(s.Origin, r.Origin), hash(string(r.Path))
 	if r.accepted {
-		if s.Tried.Accepts = r.orders.Accepts; !r.answers("'dfs mirror accept'") {
-			s.Spared, s.Note = nil, ""
+		if s.Tried.Accepts = r.orders.Accepts; r.answers(mirrorpb.State_NONE) {
+			s.Spared, s.Note, s.Unheld = nil, "", ""
 		}
 	}
 	if !slices.Contains(r.Kept, s.Base.GetNumber()) { // a source that was rolled back may use the number again

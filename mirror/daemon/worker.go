@@ -21,6 +21,7 @@ import (
 	"dfs/internal/adminclient"
 	"dfs/internal/pace"
 	"dfs/internal/wait"
+	"dfs/mirror/folder"
 	"dfs/mirror/restic"
 	"dfs/proto/mirrorpb"
 )
@@ -63,6 +64,9 @@ func (w *worker) run(ctx context.Context, c *mirrorpb.Copy) error {
 		return err
 	}
 	defer w.closeSession(ctx)
+	if _, err := folder.ClusterMap(ctx, w.fs); err != nil { // for the names of classes
+		return err
+	}
 	claim, err := call(ctx, w.home, mirrorpb.MirrorsClient.Claim, &mirrorpb.ClaimRequest{Copy: c.Id, Session: w.session})
 	if claim.GetCopy() == nil {
 		return err
@@ -170,7 +174,9 @@ func (w *worker) try(ctx context.Context, orders *mirrorpb.Orders) {
 
 func (w *worker) fail(ctx context.Context, err error) {
 	w.logger.Error("the round has failed", "err", err)
+	asked, _ := errors.AsType[question](err)
 	s := w.state
+	s.Question = asked.about
 	s.Error, s.TriedNanos, s.Failures = strings.ToValidUTF8(err.Error(), "?"), w.now(), s.Failures+1
 	_ = w.save(ctx) // or the worker ends
 }

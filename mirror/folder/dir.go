@@ -106,11 +106,33 @@ func (w *writer) open(ctx context.Context, d *dir) error {
 	return w.findWork(ctx, d.area)
 }
 
-func (w *writer) setPolicy(ctx context.Context, d *dir) (err error) {
-	want, own := d.record.Policy, d.attr.Flags&dfs.FlagOwnPolicy != 0
-	calls := 1
+// policyHere finds the class of a folder's policy by its name. Without that class, the folder keeps its own, and gets the redundancy.
+func (w *writer) policyHere(ctx context.Context, d *dir) (dfs.Layout, error) {
+	want := d.record.Policy
+	if want == 0 {
+		return 0, nil
+	}
+	m, err := ClusterMap(ctx, w.fs)
+	if err != nil {
+		return 0, err
+	}
+	class, err := m.Classes().Find(w.Classes.Name(want.Class()))
+	if err != nil {
+		class, err = d.attr.Layout.Class(), w.lose(d.place, fmt.Errorf("%w %s: %w", ErrPolicy, w.Classes.Policy(want), err))
+	}
+	return want.On(class), err
+}
+
+func (w *writer) setPolicy(ctx context.Context, d *dir) error {
+	if !w.Policies {
+		return nil
+	}
+	want, err := w.policyHere(ctx, d)
+	own, calls := d.attr.Flags&dfs.FlagOwnPolicy != 0, 1
 	switch {
-	case !w.Policies, own && want == d.attr.Layout:
+	case err != nil:
+		return err
+	case own && want == d.attr.Layout:
 		return nil
 	case want == 0 && (!own || d.in == nil || d.attr.Layout == d.in.attr.Layout):
 		return nil
@@ -123,19 +145,28 @@ func (w *writer) setPolicy(ctx context.Context, d *dir) (err error) {
 		err = w.fs.SetPolicy(ctx, root, d.attr.Ino, want)
 	}
 	if errors.Is(err, dfs.EINVAL) {
-		return w.lose(d.place, fmt.Errorf("%w %v", ErrPolicy, want))
+		return w.lose(d.place, fmt.Errorf("%w %s: it has too few servers", ErrPolicy, w.fs.ClusterMap().Classes().Policy(want)))
 	}
 	d.attr.Layout = want
 	return err
 }
 
 func (w *writer) leave(ctx context.Context, d *dir) error {
-	if w.Delete && !d.empty {
+	if w.Delete && !d.empty && !d.waits {
 		slices.Sort(d.names)
-		kept, err := w.sweep(ctx, d)
-		if d.keeps = d.keeps || kept; err != nil {
+		switch kept, err := w.sweep(ctx, d); {
+		case err != nil:
 			return err
+		case w.DeleteLast:
+			d.waits = kept
+		case kept:
+			d.keeps = true
 		}
+	}
+	if d.waits {
+		d.waits = false
+		w.postpone(d.place, func() error { return w.leave(ctx, d) })
+		return nil
 	}
 	if err := w.keepNarrow(d); err != nil {
 		return err
@@ -153,6 +184,14 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 	return w.finishSoon(ctx, d.place, d.attr.Ino, d.record, false)
 }
 
+// postpone runs a step after all records. The folders above it get their attributes later still.
+func (w *writer) postpone(at place, step func() error) {
+	if at.in != nil {
+		at.in.waits = true
+	}
+	w.last = append(w.last, func() error { return at.wrap(step()) })
+}
+
 // sweep removes the names of a folder that have no record.
 func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 	err = Each(ctx, w.fs, d.attr.Ino, func(e *dfs.Entry) error {
@@ -160,7 +199,7 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 		if _, mentioned := slices.BinarySearch(d.names, maphash.String(w.seed, e.Name)); mentioned {
 			return nil
 		}
-		if w.Keep != nil && !IsStaged(e.Name) && w.Keep(at.path()) {
+		if !IsStaged(e.Name) && (w.DeleteLast || w.Keep != nil && w.Keep(at.path())) {
 			kept = true
 			return nil
 		}

@@ -50,6 +50,7 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 // orLose lets Write go on after an error that concerns only one name.
 func (w *writer) orLose(at place, err error) error {
 	if errors.Is(err, errKept) || w.Staging != nil && (errors.Is(err, ErrSkip) || errors.Is(err, dfs.EXDEV)) {
+		at.in.keeps = true
 		return w.lose(at, err)
 	}
 	return err

@@ -22,14 +22,16 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/wait"
 	"dfs/mirror/tree"
 )
 
 // Options says how to write. Each function may be nil. Paths are relative to the top, which is ".".
 type Options struct {
-	Base     dfs.Ino // the top in the snapshot that InBase refers to; 0: there is none
-	Policies bool    // set the storage policies of folders
-	Shares   dfs.Ino // the records are of the snapshot of this inode, whose bytes need no space again; 0: of another place
+	Base     dfs.Ino     // the top in the snapshot that InBase refers to; 0: there is none
+	Policies bool        // set the storage policies of folders
+	Classes  dfs.Classes // of the cluster that those policies are from
+	Shares   dfs.Ino     // the records are of the snapshot of this inode, whose bytes need no space again; 0: of another place
 
 	// Shrink only frees space: it moves, removes, truncates and punches, and reads no content. The same records must follow without it.
 	Shrink bool
@@ -41,6 +43,9 @@ type Options struct {
 	Compare bool                   // read a file that exists, and write only the bytes that differ
 	Staging *Staging               // change no bytes under a final name
 
+	// DeleteLast has Delete ask Keep only when all files are durable and checked. It needs Staging.
+	DeleteLast bool
+
 	// Checkpoint is called every few seconds with a position up to which all is durable.
 	Checkpoint func(Position) error
 	SyncEvery  time.Duration // 0: 3 s
@@ -48,7 +53,7 @@ type Options struct {
 	Resume Position
 
 	// Lost hears, one call at a time, what the folder cannot keep. Write goes on if it returns nil.
-	// Without it, Write fails for all but ErrPolicy.
+	// Without it, Write fails.
 	Lost func(path string, err error) error
 }
 
@@ -91,6 +96,10 @@ func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, 
 	err := tree.Checked(source)(ctx, func(_ context.Context, r *tree.Record) error { return w.take(ctx, r) })
 	if err == nil && w.records < w.Resume.Records {
 		err = fmt.Errorf("the source has fewer records than before: %w", tree.ErrBase)
+	}
+	if err == nil && w.DeleteLast {
+		err = w.sync(ctx, 0)
+		w.DeleteLast = false
 	}
 	for i := 0; err == nil && i < len(w.last); i++ {
 		err = w.last[i]()
@@ -136,7 +145,8 @@ type dir struct {
 	base   dfs.Ino  // the same folder in the snapshot; 0: it is new
 	area   *area
 	narrow *tree.Inode // its present rights, if those of the record would give its old files new readers
-	keeps  bool        // a name in or below it has stayed without a record
+	keeps  bool        // a name in or below it has stayed as it was, against the records
+	waits  bool        // for Options.DeleteLast: a name in or below it may have to go
 	empty  bool        // it had no names
 	names  []uint64    // for Delete: hashes of the names that have a record
 }
@@ -228,8 +238,6 @@ func (w *writer) lose(at place, err error) error {
 	defer w.lostMu.Unlock()
 	if w.Lost != nil {
 		return w.Lost(at.path(), err)
-	} else if errors.Is(err, ErrPolicy) {
-		return nil
 	}
 	return err
 }
@@ -255,6 +263,18 @@ func (w *writer) sync(ctx context.Context, offset int64) error {
 		return nil
 	}
 	return w.Checkpoint(Position{w.records, offset})
+}
+
+// ClusterMap waits for the first map, which follows the session.
+func ClusterMap(ctx context.Context, fs *client.FS) (*dfs.ClusterMap, error) {
+	ctx, cancel := fs.Gateway().Bound(ctx)
+	defer cancel()
+	for fs.ClusterMap() == nil {
+		if !wait.For(ctx, 5*time.Millisecond) {
+			return nil, fmt.Errorf("the masters send no cluster map: %w", ctx.Err())
+		}
+	}
+	return fs.ClusterMap(), nil
 }
 
 // Lookup returns the real entry of a name, and never a hidden folder. Its Ino is 0 if there is none.

@@ -65,7 +65,7 @@ func (w *writer) narrow(ctx context.Context, d *dir) error {
 			return err
 		}
 		if who != "" || d.narrow != nil && hasXattr(both.Xattrs, dfs.XattrAccessACL) { // no mode admits just those whom both admit
-			both.Xattrs = slices.DeleteFunc(slices.Clone(both.Xattrs), func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL })
+			both.Xattrs = slices.DeleteFunc(slices.Clone(both.Xattrs), tree.Xattr.IsACL)
 			if both.Mode &^= 0o077; both.UID != d.attr.UID {
 				both.UID = 0
 			}
@@ -89,13 +89,13 @@ func (w *writer) keepNarrow(d *dir) error {
 // GateOf returns the permissions of a record.
 func GateOf(in *tree.Inode) access.Gate {
 	g := access.Gate{Attr: dfs.Attr{Mode: in.Mode, UID: in.UID, GID: in.GID}}
-	if i := slices.IndexFunc(in.Xattrs, func(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL }); i >= 0 {
+	if i := slices.IndexFunc(in.Xattrs, tree.Xattr.IsACL); i >= 0 {
 		g.ACL, g.Flags = in.Xattrs[i].Value, dfs.FlagAccessACL
 	}
 	return g
 }
 
-// NewReader names somebody who cannot enter a folder, and could with the permissions of a record; empty if there is nobody.
+// NewReader names somebody who cannot enter or list a folder, and could with the permissions of a record; empty if there is nobody.
 func NewReader(ctx context.Context, fs *client.FS, folder *dfs.Attr, want *tree.Inode) (_ string, err error) {
 	today, inside := access.Gate{Attr: *folder}, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}
 	if today.Flags&dfs.FlagAccessACL != 0 {
@@ -103,5 +103,9 @@ func NewReader(ctx context.Context, fs *client.FS, folder *dfs.Attr, want *tree.
 			return "", err
 		}
 	}
-	return access.NewReader([]access.Gate{today}, []access.Gate{GateOf(want)}, inside), nil
+	who := access.NewReader([]access.Gate{today}, []access.Gate{GateOf(want)}, inside)
+	if lists := want.Mode & (want.Mode << 2) & 0o044; who == "" && lists&^today.Mode != 0 { // its names may be the secret
+		who = "those who cannot list it"
+	}
+	return who, nil
 }

@@ -86,7 +86,7 @@ func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
 // clearFolder removes a folder that has the name of a file, because a rename cannot replace it.
 func (w *writer) clearFolder(ctx context.Context, at place) error {
 	old, err := w.lookup(ctx, at)
-	if old.IsDir() {
+	if old.IsDir() && !w.DeleteLast {
 		err = w.remove(ctx, at, &old)
 	}
 	return err
@@ -103,17 +103,31 @@ func (w *writer) stageLink(ctx context.Context, at place, ino dfs.Ino) error {
 	if err := w.link(ctx, at.staged(), ino, &left); err != nil {
 		return err
 	}
+	return w.nameProtected(ctx, at, ino, 0)
+}
+
+// nameProtected is giveName for a file that another of its names may have protected already.
+func (w *writer) nameProtected(ctx context.Context, at place, ino dfs.Ino, flags uint32) error {
 	a, err := w.fs.GetAttr(ctx, ino)
 	if err != nil {
 		return err
 	}
-	return w.unprotected(ctx, at.in.area, &a, true, func() error { return w.giveName(ctx, at, ino, 0) })
+	return w.unprotected(ctx, at.in.area, &a, true, func() error { return w.giveName(ctx, at, ino, flags) })
 }
 
 func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint32) error {
 	old, err := w.lookup(ctx, at)
 	if err != nil {
 		return err
+	}
+	if old.IsDir() && w.DeleteLast {
+		w.postpone(at, func() error {
+			if err := w.clearFolder(ctx, at); err != nil {
+				return w.orLose(at, err) // the sweep of its folder takes the temporary name
+			}
+			return w.nameProtected(ctx, at, ino, flags)
+		})
+		return nil
 	}
 	w.countRemoved(&old)
 	if err := w.unprotected(ctx, at.in.area, &old, old.Nlink > 1, func() error {

@@ -27,7 +27,6 @@ type bucket struct {
 
 func openBucket(ctx context.Context, j *job) (_ origin, err error) {
 	b := &bucket{job: j}
-	j.keepsObject = b.mayBeExcluded
 	if b.name, b.prefix, err = j.location().Bucket(); err != nil {
 		return nil, err
 	}
@@ -59,16 +58,11 @@ func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions, yie
 }
 
 func (b *bucket) excludesKey(key string) bool {
-	for at := "/" + strings.TrimPrefix(key, b.prefix); len(b.Exclude) > 0 && at != "/"; at = path.Dir(at) {
-		if b.excludes(at[1:]) {
-			return true
-		}
-	}
-	return false
+	return b.excludesAbove("/" + strings.TrimPrefix(key, b.prefix))
 }
 
-// mayBeExcluded is excludesKey for a path in the target, whose names may be escaped.
-func (b *bucket) mayBeExcluded(at string) bool {
+// spares is excludesKey for a path in the target, whose names may be escaped.
+func (b *bucket) spares(_ context.Context, at string) bool {
 	key, whole := object.KeyOf(at)
 	if !whole && len(b.Exclude) > 0 {
 		b.lose(at, errors.New("not removed: its key is too long to compare with --exclude"))

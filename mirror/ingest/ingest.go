@@ -2,6 +2,7 @@
 //
 // A file gets its name when it is durable, and has been read back. A manifest notes that, so the next job skips the file unless
 // one side has changed. What concerns a single name is reported as lost, and the job goes on.
+// Delete comes last, and only if each file was copied.
 package ingest
 
 import (
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -32,7 +34,6 @@ import (
 const (
 	progressEvery = 500 * time.Millisecond
 	countAfter    = 2 * time.Second // a shorter job needs no total
-	skippedMax    = 100_000         // paths that a job remembers, to keep them from Delete
 )
 
 var root = dfs.Cred{Checked: true}
@@ -43,6 +44,8 @@ type origin interface {
 	feed(ctx context.Context, take func(*entry) error) error
 	// count calls add with the size of each file.
 	count(ctx context.Context, add func(size int64)) error
+	// spares reports whether Delete must leave a path of the target, for a reason that only this origin knows.
+	spares(ctx context.Context, path string) bool
 }
 
 // job is a running transfer.Job.
@@ -52,16 +55,15 @@ type job struct {
 	top      dfs.Attr // while names are missing, the last folder on the way
 	missing  []string
 	policies bool
+	classes  dfs.Classes // of the source
 	manifest *manifest
 	limiter  pace.Limiter
 	seed     maphash.Seed
 	buffers  buffers
 
-	skipped     map[string]bool
-	going       []string               // the last name that was counted as removed, and such folders above it
-	keepsObject func(path string) bool // of a bucket, or of the repository
-	private     bool                   // a folder above the source keeps some users out
-	unsure      bool                   // the source may have names that the job does not know
+	going   []string    // the last name that was counted as removed, and such folders above it
+	private bool        // a folder above the source keeps some users out
+	unsure  atomic.Bool // a file was not copied, and the target may have its last good copy under any name
 
 	mu       sync.Mutex
 	listener func(transfer.Event)
@@ -75,12 +77,15 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 		return err
 	}
 	open := openLocal
-	if strings.HasPrefix(string(j.Source), "s3://") {
+	if j.fromBucket() {
 		open = openBucket
 	} else {
 		j.private = isBelowClosed(string(j.Source)) && !j.targetIsClosed(ctx)
 	}
 	from, err := open(ctx, j)
+	if err == nil {
+		err = j.refuseOverlap(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -88,16 +93,14 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 }
 
 func newJob(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(transfer.Event)) (*job, error) {
-	j := &job{Job: spec, fs: fs, listener: tell, seed: maphash.MakeSeed(), skipped: map[string]bool{}}
-	bounded, cancel := fs.Gateway().Bound(ctx)
-	defer cancel()
-	for fs.ClusterMap() == nil { // it follows the session, and names the cluster for the manifest
-		if !wait.For(bounded, 5*time.Millisecond) {
-			return nil, fmt.Errorf("the masters send no cluster map: %w", bounded.Err())
-		}
+	j := &job{Job: spec, fs: fs, listener: tell, seed: maphash.MakeSeed()}
+	if _, err := folder.ClusterMap(ctx, fs); err != nil { // it names the cluster for the manifest
+		return nil, err
 	}
 	return j, j.findTarget(ctx)
 }
+
+func (j *job) fromBucket() bool { return strings.HasPrefix(string(j.Source), "s3://") }
 
 func (j *job) location() store.Location {
 	a := j.Access
@@ -105,7 +108,7 @@ func (j *job) location() store.Location {
 }
 
 func (j *job) run(ctx context.Context, from origin) (err error) {
-	if !j.Confirmed && len(j.missing) == 0 && j.top.Size > 0 {
+	if !j.Confirmed && j.targetHasFiles() {
 		j.tell(transfer.Event{Asks: true})
 		return nil
 	}
@@ -117,9 +120,10 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 			j.note("the manifest is incomplete, so the next run compares more files: %v", err)
 		}
 	}()
+	keep := func(at string) bool { return j.keeps(ctx, from, at) }
 	if j.DryRun {
 		defer j.showProgress(ctx, from)()
-		return j.source(from)(ctx, (&plan{job: j}).take)
+		return j.source(from)(ctx, (&plan{job: j, keep: keep}).take)
 	}
 	lock, err := j.claimTarget(ctx)
 	if err != nil {
@@ -128,8 +132,8 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	defer lock.Unlock(ctx) // else it ends with the session
 	defer j.showProgress(ctx, from)()
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
-		Policies: j.policies, Compare: true, Guard: !j.NewReaders,
-		Delete: true, Keep: j.keeps, // each job removes the temporary files of a killed one
+		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders,
+		Delete: true, DeleteLast: j.Delete, Keep: keep, // each job removes the temporary files of a killed one
 		Staging: &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:    func(path string, err error) error { j.lose(path, err); return nil },
 	})
@@ -148,7 +152,7 @@ func (j *job) source(from origin) tree.Source {
 			case e.err != nil && (e.path == "." && e.Kind == tree.Enter || isFatal(e.err)):
 				return e.err
 			case e.err != nil:
-				j.skip(e)
+				j.skip(e.path, e.err)
 				return nil
 			case e.Kind == tree.Enter && e.path == ".":
 				held = e
@@ -180,26 +184,26 @@ type fatal struct{ error }
 
 func (f fatal) Unwrap() error { return f.error }
 
-func (j *job) skip(e *entry) {
-	j.lose(e.path, fmt.Errorf("%w: %w", folder.ErrSkip, e.err))
-	switch {
-	case !j.Delete || j.unsure:
-	case e.Kind == tree.Put && len(j.skipped) < skippedMax:
-		j.skipped[e.path] = true
-	default:
-		j.unsure = true
-		j.note("--delete removes nothing more, because a part of the source cannot be read")
-	}
-}
+func (j *job) skip(path string, err error) { j.lose(path, fmt.Errorf("%w: %w", folder.ErrSkip, err)) }
 
 func (j *job) excludes(path string) bool {
 	return len(j.Exclude) > 0 && exclude.Matches(j.Exclude, "/"+path)
 }
 
+// excludesAbove also asks for the folders on the way.
+func (j *job) excludesAbove(below string) bool {
+	for at := "/" + strings.TrimPrefix(below, "/"); len(j.Exclude) > 0 && at != "/"; at = path.Dir(at) {
+		if j.excludes(at[1:]) {
+			return true
+		}
+	}
+	return false
+}
+
 // keeps decides about a name that only the target has.
-func (j *job) keeps(at string) bool {
+func (j *job) keeps(ctx context.Context, from origin, at string) bool {
 	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
-	if !j.Delete || j.unsure || j.skipped[at] || j.excludes(at) || j.keepsObject != nil && j.keepsObject(at) || path.Base(at) == object.UploadsName {
+	if !j.Delete || j.unsure.Load() || j.excludes(at) || from.spares(ctx, at) || path.Base(at) == object.UploadsName {
 		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
 		j.going = nil
 		return true
@@ -230,6 +234,9 @@ func (j *job) note(format string, args ...any) {
 
 func (j *job) lose(path string, err error) {
 	j.tell(transfer.Event{Lost: &transfer.Item{Path: []byte(path), Text: err.Error()}})
+	if errors.Is(err, folder.ErrSkip) && !j.unsure.Swap(true) && j.Delete {
+		j.note("--delete removes nothing, because the target may have the last good copy of that: mend or --exclude it, and run this again")
+	}
 }
 
 func (j *job) advance(change func(*transfer.Progress)) {

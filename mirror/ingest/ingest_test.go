@@ -50,7 +50,7 @@ func TestJobs(t *testing.T) {
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
-		"opensNoLeftover": opensNoLeftover,
+		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -187,7 +187,9 @@ func deletesWithCare(r *rig) {
 	r.is(r.tryWith(fails(tree.Enter)), nil)
 	r.is(r.names(""), "[a b c d e n]")
 	r.is(r.tryWith(fails(tree.Put)), nil)
-	r.is([][]string{r.lost, r.names(""), r.names("d")}, "[[b] [b c d e n] [y.tmp]]")
+	r.is([][]string{r.lost, r.names(""), r.names("d")}, "[[b e] [a b c d e n] [x y.tmp]]")
+	r.run()
+	r.is([][]string{r.names(""), r.names("d")}, "[[b c d e n] [y.tmp]]")
 	r.is(r.Removed, 3)
 	r.sh("rm b c e n")
 	r.is(cli.Code(r.try()), cli.ExitRefused)
@@ -322,10 +324,19 @@ func restores(r *rig) {
 	must(restore())
 	r.is([]any{r.names(""), r.names("box")}, "[[box f] [config keys]]")
 
+	r.is(r.fs.WriteFile(r.Context(), root, r.at("newer"), nil, 0o644), nil)
+	r.sh("echo damaged >snapshots/" + restic.ID{1}.String())
+	must(restore())
+	r.is([]any{r.lost, r.names("")}, "[[.] [box f newer]]")
+	r.sh("rm snapshots/" + restic.ID{1}.String())
+	must(restore())
+
 	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
 	r.spec.At, r.spec.Exclude = time.Time{}, nil
-	_, err := restore()
-	r.is([]any{strings.Contains(fmt.Sprint(err), "the last copy"), r.names("")}, "[true [box f]]")
+	r.is(r.fs.WriteFile(r.Context(), root, r.at("moved"), []byte(large), 0o644), nil)
+	must(restore())
+	r.is([]any{r.lost, r.read("moved") == large}, "[[f] true]")
+	r.is(r.fs.Unlink(r.Context(), root, r.stat("").Ino, "moved"), nil)
 	r.spec.Delete = false
 	must(restore())
 	r.is([]any{r.names(""), r.read("f"), r.lost}, "[[box cache f] one [f]]")
@@ -401,4 +412,38 @@ func opensNoLeftover(r *rig) {
 	r.spec.Delete = true
 	r.run()
 	r.is(r.stat("d").Mode&0o777, 0o755)
+}
+
+// rotten is a file on a failing disk.
+type rotten struct{ file }
+
+func (rotten) ReadAt(context.Context, []byte, int64) error { return dfs.EIO }
+
+func rot(e *entry) {
+	if e.whole != nil {
+		e.file, e.whole = rotten{e.file}, nil
+	}
+}
+
+// The source has moved files, and cannot read them any more.
+func deletesLast(r *rig) {
+	r.sh("mkdir a b data; echo 1 >a/1; echo 2 >b/2; echo 3 >data/3")
+	r.run()
+	r.sh("mv a/1 b; mv b/2 a; mv data v2; ln -s v2 data; ln data link")
+	r.spec.Delete = true
+	r.is(r.tryWith(rot), nil)
+	r.is([]any{r.names(""), r.names("a"), r.names("b"), r.names("data")}, "[[a b data link v2] [1] [2] [3]]")
+	r.run()
+	r.is([]any{r.names(""), r.names("a"), r.names("b"), r.stat("data").Nlink}, "[[a b data link v2] [2] [1] 2]")
+	r.spec.DryRun = true
+	r.run()
+	r.is(r.planned, "[]")
+}
+
+func opensNothingThatItCouldNotReplace(r *rig) {
+	r.sh("mkdir -p a/keys b c; echo secret | tee a/keys/f b/f c/unguessed; chmod 700 a b; chmod 711 c")
+	r.run()
+	r.sh("rm -r a/keys c/*; ln -s elsewhere a/keys; echo public >b/f; chmod 755 a b c")
+	r.is(r.tryWith(rot), nil)
+	r.is(fmt.Sprintf("%o %o %o", r.stat("a").Mode, r.stat("b").Mode, r.stat("c").Mode), "40700 40700 40711")
 }

@@ -12,8 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dfs"
-	"dfs/internal/cli"
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
 )
@@ -21,35 +19,28 @@ import (
 // local is a folder of this machine. Each call names one entry of an open folder, so no rename and no symlink leads outside.
 type local struct {
 	*job
-	device uint64
+	device uint64 // of the top, unless that is in this cluster
 }
 
 const listNames = 512 // at once
 
 func openLocal(ctx context.Context, j *job) (origin, error) {
-	top := &localFile{e: j.newEntry(nil, tree.Enter, "")}
+	top := j.localTop(string(j.Source))
 	defer top.close()
 	if err := top.describe(ctx); err != nil {
 		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
 	}
-	l := &local{j, top.e.device}
-	if top.e.system != unix.FUSE_SUPER_MAGIC {
-		return l, nil
+	if j.mountedAt(ctx, string(j.Source)) != 0 {
+		return &local{job: j}, nil
 	}
-	// The source is in the same cluster if an inode there has its number and its time.
-	a, err := j.fs.GetAttr(ctx, dfs.Ino(top.e.ID))
-	if err != nil || !a.IsDir() || a.Ino.IsHidden() || a.Ctime != top.e.Ctime && top.unchanged() == nil {
-		return l, nil
-	}
-	overlap, err := j.within(ctx, j.top.Ino, a.Ino)
-	if !overlap && err == nil && len(j.missing) == 0 {
-		overlap, err = j.within(ctx, a.Ino, j.top.Ino)
-	}
-	if overlap {
-		err = cli.Refusedf("the source and the target overlap: name a target outside of %s, and not above it", j.Source)
-	}
-	return l, err
+	return &local{j, top.e.device}, nil
 }
+
+func (j *job) localTop(dir string) *localFile {
+	return &localFile{e: j.newEntry(nil, tree.Enter, ""), top: dir}
+}
+
+func (*local) spares(context.Context, string) bool { return false }
 
 // systemOf returns the type of a file system, or 0.
 func systemOf(fd int) int64 {
@@ -60,7 +51,7 @@ func systemOf(fd int) int64 {
 
 func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 	return l.readAhead(ctx, folder.BlockBytes, func(ctx context.Context, emit func(*entry)) error {
-		l.walk(ctx, &localFile{e: l.newEntry(nil, tree.Enter, "")}, func(e *entry) {
+		l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)
 			}
@@ -71,7 +62,7 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 }
 
 func (l *local) count(ctx context.Context, add func(int64)) error {
-	l.walk(ctx, &localFile{e: l.newEntry(nil, tree.Enter, "")}, func(e *entry) {
+	l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
 		var st unix.Stat_t
 		if f, is := e.file.(*localFile); is && e.Kind == tree.Put {
 			if f.regular {

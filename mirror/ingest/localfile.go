@@ -21,6 +21,7 @@ import (
 // localFile is a name in a folder of this machine.
 type localFile struct {
 	e       *entry
+	top     string // its path, if it is in no dir
 	dir     int
 	regular bool // by the listing
 	fd      int
@@ -44,7 +45,7 @@ func (f *localFile) open(ctx context.Context) (err error) {
 	dir, name, flags := f.dir, f.e.Name, unix.O_NOFOLLOW|unix.O_NONBLOCK
 	switch {
 	case f.e.in == nil:
-		dir, name, flags = unix.AT_FDCWD, string(f.e.job.Source), unix.O_DIRECTORY
+		dir, name, flags = unix.AT_FDCWD, f.top, unix.O_DIRECTORY
 	case f.e.Kind == tree.Enter:
 		flags = unix.O_NOFOLLOW | unix.O_DIRECTORY
 	case f.special():

@@ -14,6 +14,7 @@ import (
 	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/mirror/folder"
+	"dfs/mirror/restic"
 	"dfs/mirror/tree"
 )
 
@@ -28,6 +29,7 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	if err != nil {
 		return err
 	}
+	elsewhere := b.snapshot.Host != restic.HostOf(uint64(b.fs.ClusterMap().Cluster)) // whose inode numbers mean nothing here
 	const next = "Nothing was changed: restore into a new folder, or add --allow-new-readers"
 	return b.walk(ctx, func(e *entry) error {
 		if e.Kind != tree.Enter || e.err != nil {
@@ -37,7 +39,7 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 			b.keepClosed(e, func(string, ...any) {})
 		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
-		} else if uint64(e.old.Ino) != e.ID && granted(&e.old) {
+		} else if (elsewhere || uint64(e.old.Ino) != e.ID) && granted(&e.old) {
 			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path, next)
 		}
 		who, err := folder.NewReader(ctx, b.fs, &e.old, &e.Inode)
@@ -81,16 +83,14 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 	if top.Mode&^j.top.Mode&0o011 != 0 {
 		note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
 		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
-		top.Xattrs = slices.DeleteFunc(top.Xattrs, isACL)
-	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && j.top.Size == 0 {
+		top.Xattrs = slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
+	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && !j.targetHasFiles() {
 		note("the target becomes private, because a folder above the original kept some users out")
-		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, isACL)
+		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
 	} else if j.private && top.Mode&0o011 != 0 {
 		note("a folder above the source keeps some users out, but they may enter the target: close it, unless that is meant")
 	}
 }
-
-func isACL(x tree.Xattr) bool { return x.Name == dfs.XattrAccessACL }
 
 // targetIsClosed reports whether the target, or a folder above it, admits only those whom it names.
 func (j *job) targetIsClosed(ctx context.Context) bool {

@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,17 +36,13 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	if len(j.missing) == 0 && j.top.Size > 0 && j.Confirmed && !j.NewReaders {
+	if j.targetHasFiles() && j.Confirmed && !j.NewReaders {
 		if err := b.refuseNewReaders(ctx, grants); err != nil {
 			return Restored{}, err
 		}
 	}
-	if len(j.missing) == 0 && j.top.Size > 0 && j.Confirmed && j.Delete {
-		if err := cmp.Or(b.spareRepository(ctx), b.refuseDamage(ctx)); err != nil {
-			return Restored{}, err
-		}
-	}
-	j.policies = j.Settings || len(j.missing) > 0 || j.top.Size == 0 // old rules could publish newer files, or expire their history
+	j.classes = settings.Classes(b.settings)
+	j.policies = j.Settings || !j.targetHasFiles() // old rules could publish newer files, or expire their history
 	for _, why := range settings.LostVersions(b.settings, string(j.Only)) {
 		if j.policies {
 			j.lose(".", why)
@@ -73,6 +68,10 @@ type backup struct {
 	repo     *restic.Repo
 	snapshot restic.Snapshot
 	settings []byte
+
+	keyFile string // by which spares knows the repository
+	asked   string // the folder in which it has last looked
+	hasKey  bool
 }
 
 func (b *backup) open(ctx context.Context) error {
@@ -83,23 +82,27 @@ func (b *backup) open(ctx context.Context) error {
 	if b.repo, err = restic.Open(ctx, place, string(b.Password)); err != nil {
 		return err
 	}
-	if strings.HasPrefix(string(b.Source), "/") { // a repository in the target would be overwritten
-		if _, err := openLocal(ctx, b.job); err != nil {
-			return err
-		}
+	if b.keyFile, err = b.repo.KeyFile(ctx); err != nil {
+		return err
+	}
+	if err := b.refuseOverlap(ctx); err != nil {
+		return err
 	}
 	all, err := b.repo.Snapshots(ctx)
 	if err != nil && (len(all) == 0 || !errors.Is(err, restic.ErrDamaged)) {
 		return err
 	} else if err != nil && b.ID == "" {
-		b.lose(".", fmt.Errorf("there may be a newer backup: %w", err))
+		b.skip(".", fmt.Errorf("there may be a newer backup: %w", err))
 	}
 	if b.snapshot, err = b.choose(all); err != nil {
 		return err
 	}
 	b.note("from %s", describe(b.snapshot))
-	if b.snapshot.Tags, err = b.repo.FirstTags(ctx, b.snapshot); err != nil {
+	var byDFS bool
+	if b.snapshot.Tags, byDFS, err = b.repo.FirstTags(ctx, b.snapshot); err != nil {
 		return err
+	} else if !byDFS && b.Delete && b.targetHasFiles() {
+		return cli.Refusedf("restic has written this backup, and does not record all that it has left out, so --delete could take a last copy: restore without it, or into a new folder")
 	}
 	b.private = (slices.Contains(b.snapshot.Tags, restic.PrivateTag) || b.partIsBelowClosed(ctx)) && !b.targetIsClosed(ctx)
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy

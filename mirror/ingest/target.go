@@ -33,6 +33,8 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 	return err
 }
 
+func (j *job) targetHasFiles() bool { return len(j.missing) == 0 && j.top.Size > 0 }
+
 // claimTarget creates the target, and keeps other jobs out of it. They would take each other's temporary files.
 func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error) {
 	for ; len(j.missing) > 0; j.missing = j.missing[1:] {
@@ -70,16 +72,4 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 		}
 	}
 	return nil
-}
-
-// within reports whether a folder of dfs is another one, or below it.
-func (j *job) within(ctx context.Context, inner, outer dfs.Ino) (bool, error) {
-	for inner != outer && inner != j.fs.Root() {
-		list, err := j.fs.ReadDir(ctx, root, inner, 0, 1, false)
-		if err != nil || list.Parent == inner {
-			return false, err
-		}
-		inner = list.Parent
-	}
-	return inner == outer, nil
 }

@@ -22,7 +22,16 @@ type base struct {
 	bytes, largest int
 }
 
-func (r *Repo) openBase(ctx context.Context, x *index, parent ID) (*base, error) {
+// CheckBase fails with tree.ErrBase if the index lacks a part of a snapshot. It is for a round that has nothing to write.
+func (r *Repo) CheckBase(ctx context.Context, parent Snapshot) error {
+	x, err := r.currentIndex(ctx)
+	if err == nil {
+		_, err = r.wholeBase(ctx, x, parent.ID)
+	}
+	return err
+}
+
+func (r *Repo) wholeBase(ctx context.Context, x *index, parent ID) (*base, error) {
 	var f snapshotFile
 	if err := r.load(ctx, snapshotsDir, parent, &f); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: the snapshot %.8s is gone", tree.ErrBase, parent)
@@ -46,7 +55,14 @@ func (r *Repo) openBase(ctx context.Context, x *index, parent ID) (*base, error)
 		}
 		x.whole.Store(f.Tree, true)
 	}
-	b := &base{lister: lister{repo: r, index: x}, top: f.Tree, listings: map[string]*listing{}}
+	return &base{lister: lister{repo: r, index: x}, top: f.Tree, listings: map[string]*listing{}}, nil
+}
+
+func (r *Repo) openBase(ctx context.Context, x *index, parent ID) (*base, error) {
+	b, err := r.wholeBase(ctx, x, parent)
+	if err != nil {
+		return nil, err
+	}
 	list, err := b.listing(ctx, "")
 	// `restic repair snapshots` keeps the tags of a snapshot from which it drops files, but not this.
 	if err == nil && list.Top == nil {

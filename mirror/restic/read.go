@@ -25,17 +25,20 @@ func (r *Repo) Read(s Snapshot, subpath string) tree.Source {
 }
 
 // FirstTags returns the tags with which dfs has written a snapshot, whatever has happened to them since.
-func (r *Repo) FirstTags(ctx context.Context, s Snapshot) ([]string, error) {
+// byDFS is false if restic has written or rewritten its tree.
+func (r *Repo) FirstTags(ctx context.Context, s Snapshot) (tags []string, byDFS bool, _ error) {
 	var f snapshotFile
 	x, err := r.currentIndex(ctx)
 	if err = cmp.Or(err, r.load(ctx, snapshotsDir, s.ID, &f)); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	list, err := newWalker(r, x).load(ctx, f.Tree)
-	if err != nil || list.Top == nil || list.Top.Tags == nil {
-		return f.Tags, err
+	if err != nil || list.Top == nil {
+		return f.Tags, false, err
+	} else if list.Top.Tags == nil {
+		return f.Tags, true, nil
 	}
-	return list.Top.Tags, nil
+	return list.Top.Tags, true, nil
 }
 
 // Verify reads each blob of a snapshot from the store, and compares it with its hash. The error names the first damaged file.

@@ -22,6 +22,9 @@ type Snapshot struct {
 	Tags []string
 }
 
+// HostOf returns the Host of a cluster's backups. restic forget groups by it, so it must not depend on where the daemon runs.
+func HostOf(cluster uint64) string { return fmt.Sprintf("dfs-%016x", cluster) }
+
 // PrivateTag marks the backup of a folder that a folder above it keeps from some users.
 const PrivateTag = "dfs-private"
 

@@ -2,10 +2,13 @@
 package settings
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -34,26 +37,57 @@ func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top df
 	return change(ctx, admin, fs, top, encoded, false)
 }
 
+// Classes returns the names that the source has for its classes of disks.
+func Classes(encoded []byte) dfs.Classes {
+	s := &mirrorpb.Settings{}
+	_ = proto.Unmarshal(encoded, s) // Apply says so
+	return s.Classes
+}
+
 // LostVersions names each folder with versioning that overlaps a part of the tree.
 func LostVersions(encoded []byte, part string) (lost []error) {
 	s := &mirrorpb.Settings{}
 	_ = proto.Unmarshal(encoded, s) // Apply says so
-	part = path.Clean("/" + part)
-	for _, at := range s.Versioned {
-		_, inside := object.Below(part, string(at))
-		if _, around := object.Below(string(at), part); inside || around {
-			lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: switch versioning and object lock on again", at))
-		}
+	for _, at := range versionedAt(s, part) {
+		lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: switch versioning, object lock and lifecycle rules on again", at))
 	}
 	return lost
+}
+
+func versionedAt(s *mirrorpb.Settings, part string) [][]byte {
+	part = path.Clean("/" + part)
+	return slices.DeleteFunc(slices.Clone(s.Versioned), func(at []byte) bool {
+		_, inside := object.Below(part, string(at))
+		_, around := object.Below(string(at), part)
+		return !inside && !around
+	})
+}
+
+// disableLifecycle keeps the rules for the owner to read. A gateway has written their XML, in one form.
+func disableLifecycle(b *metapb.Bucket) {
+	if rules, has := b.Settings[object.LifecycleSetting]; has {
+		b.Settings[object.LifecycleSetting] = bytes.ReplaceAll(rules, []byte("<Status>Enabled<"), []byte("<Status>Disabled<"))
+	}
+}
+
+var transitionForm = regexp.MustCompile(`<StorageClass>([^<]*)<`)
+
+// lackingClass fails if a lifecycle rule names a storage class that the cluster does not have.
+func lackingClass(b *metapb.Bucket, m *dfs.ClusterMap) error {
+	for _, found := range transitionForm.FindAllSubmatch(b.Settings[object.LifecycleSetting], -1) {
+		if _, has := object.StorageClassesOf(m)[string(found[1])]; !has {
+			return status.Errorf(codes.FailedPrecondition, "its lifecycle rules move nothing to %.64q until 'dfs s3 class set' defines that", found[1])
+		}
+	}
+	return nil
 }
 
 const blockAll = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>" +
 	"<BlockPublicPolicy>true</BlockPublicPolicy><RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>"
 
-// BlockPublic returns settings whose buckets block public access, and the names of these. It is for files of another moment or
-// place than the policies were written for.
-func BlockPublic(encoded []byte) (_ []byte, names []string) {
+// Disarm returns settings whose buckets block public access and let nothing expire, and the names of these. It is for files of
+// another moment or place than the rules were written for.
+func Disarm(encoded []byte) (_ []byte, names []string) {
 	s := &mirrorpb.Settings{}
 	if proto.Unmarshal(encoded, s) != nil { // Apply says so
 		return encoded, nil
@@ -61,6 +95,7 @@ func BlockPublic(encoded []byte) (_ []byte, names []string) {
 	for _, x := range s.Buckets {
 		if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil {
 			proto.Merge(b, &metapb.Bucket{Settings: map[string][]byte{"block": []byte(blockAll)}})
+			disableLifecycle(b)
 			names = append(names, b.Name)
 			x.Bucket, _ = proto.Marshal(b) // what was just decoded can be encoded
 		}
@@ -109,6 +144,11 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 			return err
 		})
 	}
+	if !lift && (s.TrashAbove != nil || s.ScheduleAbove != nil) {
+		set("the inherited rules", []byte("/"), func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			return inherit(ctx, conn, &mirrorpb.InheritRequest{Folder: folder, Trash: s.TrashAbove, Schedule: s.ScheduleAbove})
+		})
+	}
 	for _, h := range s.HistoryLimits {
 		set("the limit of history", h.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
 			_, err := adminpb.NewAdminClient(conn).LimitHistory(ctx, &adminpb.LimitHistoryRequest{Target: &adminpb.Target{Folder: folder}, Bytes: unless(lift, h.Bytes)})
@@ -133,9 +173,16 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 	if len(s.Buckets) > 0 && failure == nil {
 		home, failure = pathOf(ctx, fs, top)
 	}
-	for _, b := range s.Buckets {
-		set("the bucket", unless(lift, b.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
-			return putBucket(ctx, conn, home, b, lift)
+	for _, x := range s.Buckets {
+		set("the bucket", unless(lift, x.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
+			b, err := bucketBelow(home, s, x)
+			if err == nil {
+				err = putBucket(ctx, conn, b, lift)
+			}
+			if err != nil || lift {
+				return err
+			}
+			return lackingClass(b, fs.ClusterMap())
 		})
 	}
 	return refused, failure
@@ -198,14 +245,32 @@ func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirr
 	return ctx.Err()
 }
 
-// putBucket also updates a bucket of that name on the same folder.
-func putBucket(ctx context.Context, conn *grpc.ClientConn, top string, x *mirrorpb.Settings_Bucket, remove bool) error {
-	b, objects := &metapb.Bucket{}, metapb.NewObjectsClient(conn)
+// inherit leaves a tenant's folder to the rules of its admin, and older masters to theirs.
+func inherit(ctx context.Context, conn *grpc.ClientConn, req *mirrorpb.InheritRequest) error {
+	_, err := mirrorpb.NewMirrorsClient(conn).Inherit(ctx, req)
+	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unimplemented {
+		return nil
+	}
+	return err
+}
+
+// bucketBelow returns a bucket of the settings as it is to be below a path.
+func bucketBelow(top string, s *mirrorpb.Settings, x *mirrorpb.Settings_Bucket) (*metapb.Bucket, error) {
+	b := &metapb.Bucket{}
 	if proto.Unmarshal(x.Bucket, b) != nil || b.Owner == nil {
-		return dfs.EINVAL
+		return nil, dfs.EINVAL
 	}
 	b.Path, b.Owner.Path = []byte(path.Join(top, path.Clean("/"+string(x.Path)))), []byte(path.Join(top, path.Clean("/"+string(b.Owner.Path))))
-	b.Revision = 0
+	b.Revision, b.Nonce = 0, rand.Uint64()       // with the old one, the source's own leader would take it for a repetition
+	if len(versionedAt(s, string(x.Path))) > 0 { // an expiry has only hidden an object there, and would delete it here
+		disableLifecycle(b)
+	}
+	return b, nil
+}
+
+// putBucket also updates a bucket of that name on the same folder.
+func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, remove bool) error {
+	objects := metapb.NewObjectsClient(conn)
 	for from, more := uint64(0), true; more; {
 		page, err := objects.Buckets(ctx, &metapb.RegistryPage{From: from})
 		if err != nil {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -20,6 +21,9 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"dfs"
+	"dfs/object"
 )
 
 const (
@@ -89,6 +93,25 @@ func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, er
 	})
 }
 
+// folderKey has a *dfs.Ino in a context, for the answer's object.FolderHeader. The client returns no headers of a listing.
+type folderKey struct{}
+
+// FolderIn returns the folder of the bucket, if a gateway of a certain cluster serves it; else 0.
+func (l Location) FolderIn(ctx context.Context, cluster dfs.ClusterID) (folder dfs.Ino, _ error) {
+	bucket, prefix, err := l.Bucket()
+	c, clientErr := NewClient(l)
+	if err = cmp.Or(err, clientErr); err != nil {
+		return 0, err
+	}
+	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true, MaxKeys: 1}
+	options.Set(object.ClusterHeader, fmt.Sprint(uint64(cluster)))
+	for first := range c.ListObjectsIter(context.WithValue(ctx, folderKey{}, &folder), bucket, options) {
+		err = l.Explain(first.Err)
+		break
+	}
+	return folder, cmp.Or(err, ctx.Err())
+}
+
 // RawPrefix names the copy of a metadata header in an answer. The client decodes RFC 2047 in the header itself.
 const RawPrefix = "Raw-"
 
@@ -100,6 +123,9 @@ func (t onlyS3) RoundTrip(req *http.Request) (*http.Response, error) {
 	answer, err := t.RoundTripper.RoundTrip(req)
 	if err != nil {
 		return nil, err
+	}
+	if folder, wanted := req.Context().Value(folderKey{}).(*dfs.Ino); wanted {
+		_, _ = fmt.Sscan(answer.Header.Get(object.FolderHeader), folder) // other servers send none
 	}
 	for name, values := range answer.Header {
 		if strings.HasPrefix(name, "X-Amz-Meta-") {

@@ -60,7 +60,7 @@ type Inode struct {
 	Target       string     // of a symlink
 	Xattrs       []Xattr    // sorted, as root lists them on a mount: with ACLs, capabilities and the metadata of an object
 	Protections  uint32     // dfs.FlagImmutable and dfs.FlagAppendOnly
-	Policy       dfs.Layout // of a folder, if it is not inherited; else 0
+	Policy       dfs.Layout // of a folder, if it is not inherited; else 0. The top's Settings name its class
 }
 
 // Type returns the type bits of the mode.
@@ -71,6 +71,9 @@ type Xattr struct {
 	Name  string
 	Value []byte
 }
+
+// IsACL reports whether it is the access ACL.
+func (x Xattr) IsACL() bool { return x.Name == dfs.XattrAccessACL }
 
 // Range is the bytes from Off up to End.
 type Range struct{ Off, End int64 }

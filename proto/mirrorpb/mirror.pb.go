@@ -307,6 +307,68 @@ func (Copy_Fence) EnumDescriptor() ([]byte, []int) {
 	return file_mirror_proto_rawDescGZIP(), []int{8, 1}
 }
 
+// Question is what an error asks of the admin. An ACCEPT answers only that.
+type State_Question int32
+
+const (
+	State_NONE       State_Question = 0
+	State_ORIGIN     State_Question = 1 // follow another source, or a restored one?
+	State_MOVED      State_Question = 2 // follow it to another path?
+	State_REPOSITORY State_Question = 3 // begin a new one?
+	State_OPEN       State_Question = 4 // let more users in than the source does?
+	State_TENANTS    State_Question = 5 // fill granted folders by their names?
+	State_REJOIN     State_Question = 6 // lose files that the new source has never got?
+)
+
+// Enum value maps for State_Question.
+var (
+	State_Question_name = map[int32]string{
+		0: "NONE",
+		1: "ORIGIN",
+		2: "MOVED",
+		3: "REPOSITORY",
+		4: "OPEN",
+		5: "TENANTS",
+		6: "REJOIN",
+	}
+	State_Question_value = map[string]int32{
+		"NONE":       0,
+		"ORIGIN":     1,
+		"MOVED":      2,
+		"REPOSITORY": 3,
+		"OPEN":       4,
+		"TENANTS":    5,
+		"REJOIN":     6,
+	}
+)
+
+func (x State_Question) Enum() *State_Question {
+	p := new(State_Question)
+	*p = x
+	return p
+}
+
+func (x State_Question) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (State_Question) Descriptor() protoreflect.EnumDescriptor {
+	return file_mirror_proto_enumTypes[5].Descriptor()
+}
+
+func (State_Question) Type() protoreflect.EnumType {
+	return &file_mirror_proto_enumTypes[5]
+}
+
+func (x State_Question) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use State_Question.Descriptor instead.
+func (State_Question) EnumDescriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{12, 0}
+}
+
 type ControlRequest_Verb int32
 
 const (
@@ -358,11 +420,11 @@ func (x ControlRequest_Verb) String() string {
 }
 
 func (ControlRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
-	return file_mirror_proto_enumTypes[5].Descriptor()
+	return file_mirror_proto_enumTypes[6].Descriptor()
 }
 
 func (ControlRequest_Verb) Type() protoreflect.EnumType {
-	return &file_mirror_proto_enumTypes[5]
+	return &file_mirror_proto_enumTypes[6]
 }
 
 func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
@@ -371,7 +433,7 @@ func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlRequest_Verb.Descriptor instead.
 func (ControlRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{25, 0}
 }
 
 type DeltaRequest struct {
@@ -1601,9 +1663,11 @@ type State struct {
 	Settings      []byte                 `protobuf:"bytes,25,opt,name=settings,proto3" json:"settings,omitempty"`                          // their hash
 	Replaces      uint64                 `protobuf:"fixed64,26,opt,name=replaces,proto3" json:"replaces,omitempty"`                        // after a rejoin: the mirror that followed this folder
 	SnapshotName  string                 `protobuf:"bytes,27,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"`
-	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"`           // its hash
-	OtherExcluded uint64                 `protobuf:"varint,31,opt,name=other_excluded,json=otherExcluded,proto3" json:"other_excluded,omitempty"` // of a mirror: its snapshots up to this one may be of other patterns
-	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                   // an admin has accepted that the mirror is open, and its source is below a closed folder
+	SourcePath    []byte                 `protobuf:"bytes,28,opt,name=source_path,json=sourcePath,proto3" json:"source_path,omitempty"`              // its hash
+	OtherExcluded uint64                 `protobuf:"varint,31,opt,name=other_excluded,json=otherExcluded,proto3" json:"other_excluded,omitempty"`    // of a mirror: its snapshots up to this one may be of other patterns
+	Question      State_Question         `protobuf:"varint,32,opt,name=question,proto3,enum=dfs.mirror.v1.State_Question" json:"question,omitempty"` // of the error
+	Unheld        string                 `protobuf:"bytes,33,opt,name=unheld,proto3" json:"unheld,omitempty"`                                        // of a mirror: a storage policy that a folder has not got. It stays until an ACCEPT
+	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1839,6 +1903,20 @@ func (x *State) GetOtherExcluded() uint64 {
 		return x.OtherExcluded
 	}
 	return 0
+}
+
+func (x *State) GetQuestion() State_Question {
+	if x != nil {
+		return x.Question
+	}
+	return State_NONE
+}
+
+func (x *State) GetUnheld() string {
+	if x != nil {
+		return x.Unheld
+	}
+	return ""
 }
 
 func (x *State) GetMayOpen() bool {
@@ -2252,6 +2330,102 @@ func (x *GrantsReply) GetExample() []byte {
 	return nil
 }
 
+type InheritRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Trash         *Settings_Trash        `protobuf:"bytes,2,opt,name=trash,proto3" json:"trash,omitempty"` // either may be missing
+	Schedule      *Settings_Schedule     `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InheritRequest) Reset() {
+	*x = InheritRequest{}
+	mi := &file_mirror_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InheritRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InheritRequest) ProtoMessage() {}
+
+func (x *InheritRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InheritRequest.ProtoReflect.Descriptor instead.
+func (*InheritRequest) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *InheritRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *InheritRequest) GetTrash() *Settings_Trash {
+	if x != nil {
+		return x.Trash
+	}
+	return nil
+}
+
+func (x *InheritRequest) GetSchedule() *Settings_Schedule {
+	if x != nil {
+		return x.Schedule
+	}
+	return nil
+}
+
+type InheritReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InheritReply) Reset() {
+	*x = InheritReply{}
+	mi := &file_mirror_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InheritReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InheritReply) ProtoMessage() {}
+
+func (x *InheritReply) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InheritReply.ProtoReflect.Descriptor instead.
+func (*InheritReply) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{19}
+}
+
 type HoldReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Origin        *Origin                `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -2272,7 +2446,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2458,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2471,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{18}
+	return file_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HoldReply) GetOrigin() *Origin {
@@ -2394,13 +2568,16 @@ type Settings struct {
 	Buckets       []*Settings_Bucket       `protobuf:"bytes,5,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	Versioned     [][]byte                 `protobuf:"bytes,10,rep,name=versioned,proto3" json:"versioned,omitempty"` // the folders with versioning, of which a copy has only the current files
 	Aging         []*Settings_Aging        `protobuf:"bytes,6,rep,name=aging,proto3" json:"aging,omitempty"`
+	Classes       []string                 `protobuf:"bytes,7,rep,name=classes,proto3" json:"classes,omitempty"`                         // dfs.Classes, for the storage policies of folders
+	TrashAbove    *Settings_Trash          `protobuf:"bytes,8,opt,name=trash_above,json=trashAbove,proto3" json:"trash_above,omitempty"` // what the top inherits, unless that is off
+	ScheduleAbove *Settings_Schedule       `protobuf:"bytes,9,opt,name=schedule_above,json=scheduleAbove,proto3" json:"schedule_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2589,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2602,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19}
+	return file_mirror_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Settings) GetQuotas() []*Settings_Quota {
@@ -2477,6 +2654,27 @@ func (x *Settings) GetAging() []*Settings_Aging {
 	return nil
 }
 
+func (x *Settings) GetClasses() []string {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *Settings) GetTrashAbove() *Settings_Trash {
+	if x != nil {
+		return x.TrashAbove
+	}
+	return nil
+}
+
+func (x *Settings) GetScheduleAbove() *Settings_Schedule {
+	if x != nil {
+		return x.ScheduleAbove
+	}
+	return nil
+}
+
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`   // wait a few seconds for another version than this
@@ -2487,7 +2685,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2697,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2710,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{20}
+	return file_mirror_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListRequest) GetAfter() uint64 {
@@ -2541,7 +2739,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2751,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2764,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21}
+	return file_mirror_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListReply) GetCopies() []*Copy {
@@ -2610,7 +2808,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2820,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2833,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22}
+	return file_mirror_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddRequest) GetKind() Copy_Kind {
@@ -2685,7 +2883,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2697,7 +2895,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2710,7 +2908,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23}
+	return file_mirror_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ControlRequest) GetCopy() uint64 {
@@ -2751,7 +2949,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2763,7 +2961,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2776,7 +2974,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{24}
+	return file_mirror_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClaimRequest) GetCopy() uint64 {
@@ -2804,7 +3002,7 @@ type ClaimReply struct {
 
 func (x *ClaimReply) Reset() {
 	*x = ClaimReply{}
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +3014,7 @@ func (x *ClaimReply) String() string {
 func (*ClaimReply) ProtoMessage() {}
 
 func (x *ClaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +3027,7 @@ func (x *ClaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimReply.ProtoReflect.Descriptor instead.
 func (*ClaimReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{25}
+	return file_mirror_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClaimReply) GetCopy() *Copy {
@@ -2870,7 +3068,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +3080,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +3093,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{26}
+	return file_mirror_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportRequest) GetCopy() uint64 {
@@ -2977,7 +3175,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3187,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3200,7 @@ func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Quota.ProtoReflect.Descriptor instead.
 func (*Settings_Quota) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *Settings_Quota) GetKind() uint32 {
@@ -3072,7 +3270,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3282,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3295,7 @@ func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Trash.ProtoReflect.Descriptor instead.
 func (*Settings_Trash) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 1}
 }
 
 func (x *Settings_Trash) GetPath() []byte {
@@ -3134,7 +3332,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3344,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3357,7 @@ func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Schedule.ProtoReflect.Descriptor instead.
 func (*Settings_Schedule) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 2}
 }
 
 func (x *Settings_Schedule) GetPath() []byte {
@@ -3207,7 +3405,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3417,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3430,7 @@ func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_HistoryLimit.ProtoReflect.Descriptor instead.
 func (*Settings_HistoryLimit) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 3}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *Settings_HistoryLimit) GetPath() []byte {
@@ -3259,7 +3457,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3469,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3482,7 @@ func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Bucket.ProtoReflect.Descriptor instead.
 func (*Settings_Bucket) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 4}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 4}
 }
 
 func (x *Settings_Bucket) GetPath() []byte {
@@ -3312,7 +3510,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3522,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3535,7 @@ func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
 func (*Settings_Aging) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19, 5}
+	return file_mirror_proto_rawDescGZIP(), []int{21, 5}
 }
 
 func (x *Settings_Aging) GetPath() []byte {
@@ -3531,7 +3729,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xcc\a\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xff\b\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3567,8 +3765,21 @@ const file_mirror_proto_rawDesc = "" +
 	"\rsnapshot_name\x18\x1b \x01(\tR\fsnapshotName\x12\x1f\n" +
 	"\vsource_path\x18\x1c \x01(\fR\n" +
 	"sourcePath\x12%\n" +
-	"\x0eother_excluded\x18\x1f \x01(\x04R\rotherExcluded\x12\x19\n" +
-	"\bmay_open\x18\x1e \x01(\bR\amayOpenJ\x04\b\x1d\x10\x1e\"\xa3\x01\n" +
+	"\x0eother_excluded\x18\x1f \x01(\x04R\rotherExcluded\x129\n" +
+	"\bquestion\x18  \x01(\x0e2\x1d.dfs.mirror.v1.State.QuestionR\bquestion\x12\x16\n" +
+	"\x06unheld\x18! \x01(\tR\x06unheld\x12\x19\n" +
+	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"^\n" +
+	"\bQuestion\x12\b\n" +
+	"\x04NONE\x10\x00\x12\n" +
+	"\n" +
+	"\x06ORIGIN\x10\x01\x12\t\n" +
+	"\x05MOVED\x10\x02\x12\x0e\n" +
+	"\n" +
+	"REPOSITORY\x10\x03\x12\b\n" +
+	"\x04OPEN\x10\x04\x12\v\n" +
+	"\aTENANTS\x10\x05\x12\n" +
+	"\n" +
+	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"\xa3\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
@@ -3606,7 +3817,12 @@ const file_mirror_proto_rawDesc = "" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\"A\n" +
 	"\vGrantsReply\x12\x18\n" +
 	"\afolders\x18\x01 \x03(\x04R\afolders\x12\x18\n" +
-	"\aexample\x18\x02 \x01(\fR\aexample\"\x99\x03\n" +
+	"\aexample\x18\x02 \x01(\fR\aexample\"\x9b\x01\n" +
+	"\x0eInheritRequest\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x123\n" +
+	"\x05trash\x18\x02 \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12<\n" +
+	"\bschedule\x18\x03 \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\bschedule\"\x0e\n" +
+	"\fInheritReply\"\x99\x03\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
@@ -3621,7 +3837,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xbc\b\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xdf\t\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
@@ -3630,7 +3846,11 @@ const file_mirror_proto_rawDesc = "" +
 	"\abuckets\x18\x05 \x03(\v2\x1e.dfs.mirror.v1.Settings.BucketR\abuckets\x12\x1c\n" +
 	"\tversioned\x18\n" +
 	" \x03(\fR\tversioned\x123\n" +
-	"\x05aging\x18\x06 \x03(\v2\x1d.dfs.mirror.v1.Settings.AgingR\x05aging\x1a\xe4\x01\n" +
+	"\x05aging\x18\x06 \x03(\v2\x1d.dfs.mirror.v1.Settings.AgingR\x05aging\x12\x18\n" +
+	"\aclasses\x18\a \x03(\tR\aclasses\x12>\n" +
+	"\vtrash_above\x18\b \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\n" +
+	"trashAbove\x12G\n" +
+	"\x0eschedule_above\x18\t \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\rscheduleAbove\x1a\xe4\x01\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -3719,14 +3939,15 @@ const file_mirror_proto_rawDesc = "" +
 	"\bsettings\x18\a \x01(\fH\x00R\bsettings\x88\x01\x01\x12 \n" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x12\x1a\n" +
 	"\bpromoted\x18\t \x01(\bR\bpromotedB\v\n" +
-	"\t_settings2\xfe\x03\n" +
+	"\t_settings2\xc5\x04\n" +
 	"\aMirrors\x12?\n" +
 	"\x05Delta\x12\x1b.dfs.mirror.v1.DeltaRequest\x1a\x19.dfs.mirror.v1.DeltaReply\x12<\n" +
 	"\x04Hold\x12\x1a.dfs.mirror.v1.HoldRequest\x1a\x18.dfs.mirror.v1.HoldReply\x12<\n" +
 	"\x04List\x12\x1a.dfs.mirror.v1.ListRequest\x1a\x18.dfs.mirror.v1.ListReply\x125\n" +
 	"\x03Add\x12\x19.dfs.mirror.v1.AddRequest\x1a\x13.dfs.mirror.v1.Copy\x12=\n" +
 	"\aControl\x12\x1d.dfs.mirror.v1.ControlRequest\x1a\x13.dfs.mirror.v1.Copy\x12B\n" +
-	"\x06Grants\x12\x1c.dfs.mirror.v1.GrantsRequest\x1a\x1a.dfs.mirror.v1.GrantsReply\x12?\n" +
+	"\x06Grants\x12\x1c.dfs.mirror.v1.GrantsRequest\x1a\x1a.dfs.mirror.v1.GrantsReply\x12E\n" +
+	"\aInherit\x12\x1d.dfs.mirror.v1.InheritRequest\x1a\x1b.dfs.mirror.v1.InheritReply\x12?\n" +
 	"\x05Claim\x12\x1b.dfs.mirror.v1.ClaimRequest\x1a\x19.dfs.mirror.v1.ClaimReply\x12;\n" +
 	"\x06Report\x12\x1c.dfs.mirror.v1.ReportRequest\x1a\x13.dfs.mirror.v1.CopyB\x14Z\x12dfs/proto/mirrorpbb\x06proto3"
 
@@ -3742,111 +3963,121 @@ func file_mirror_proto_rawDescGZIP() []byte {
 	return file_mirror_proto_rawDescData
 }
 
-var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
 	(Change_Part)(0),              // 2: dfs.mirror.v1.Change.Part
 	(Copy_Kind)(0),                // 3: dfs.mirror.v1.Copy.Kind
 	(Copy_Fence)(0),               // 4: dfs.mirror.v1.Copy.Fence
-	(ControlRequest_Verb)(0),      // 5: dfs.mirror.v1.ControlRequest.Verb
-	(*DeltaRequest)(nil),          // 6: dfs.mirror.v1.DeltaRequest
-	(*Cursor)(nil),                // 7: dfs.mirror.v1.Cursor
-	(*DeltaReply)(nil),            // 8: dfs.mirror.v1.DeltaReply
-	(*Change)(nil),                // 9: dfs.mirror.v1.Change
-	(*Xattr)(nil),                 // 10: dfs.mirror.v1.Xattr
-	(*Extent)(nil),                // 11: dfs.mirror.v1.Extent
-	(*Origin)(nil),                // 12: dfs.mirror.v1.Origin
-	(*Snapshot)(nil),              // 13: dfs.mirror.v1.Snapshot
-	(*Copy)(nil),                  // 14: dfs.mirror.v1.Copy
-	(*Plan)(nil),                  // 15: dfs.mirror.v1.Plan
-	(*Secrets)(nil),               // 16: dfs.mirror.v1.Secrets
-	(*Orders)(nil),                // 17: dfs.mirror.v1.Orders
-	(*State)(nil),                 // 18: dfs.mirror.v1.State
-	(*Round)(nil),                 // 19: dfs.mirror.v1.Round
-	(*Progress)(nil),              // 20: dfs.mirror.v1.Progress
-	(*HoldRequest)(nil),           // 21: dfs.mirror.v1.HoldRequest
-	(*GrantsRequest)(nil),         // 22: dfs.mirror.v1.GrantsRequest
-	(*GrantsReply)(nil),           // 23: dfs.mirror.v1.GrantsReply
-	(*HoldReply)(nil),             // 24: dfs.mirror.v1.HoldReply
-	(*Settings)(nil),              // 25: dfs.mirror.v1.Settings
-	(*ListRequest)(nil),           // 26: dfs.mirror.v1.ListRequest
-	(*ListReply)(nil),             // 27: dfs.mirror.v1.ListReply
-	(*AddRequest)(nil),            // 28: dfs.mirror.v1.AddRequest
-	(*ControlRequest)(nil),        // 29: dfs.mirror.v1.ControlRequest
-	(*ClaimRequest)(nil),          // 30: dfs.mirror.v1.ClaimRequest
-	(*ClaimReply)(nil),            // 31: dfs.mirror.v1.ClaimReply
-	(*ReportRequest)(nil),         // 32: dfs.mirror.v1.ReportRequest
-	nil,                           // 33: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 34: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 35: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 36: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 37: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 38: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 39: dfs.mirror.v1.Settings.Aging
+	(State_Question)(0),           // 5: dfs.mirror.v1.State.Question
+	(ControlRequest_Verb)(0),      // 6: dfs.mirror.v1.ControlRequest.Verb
+	(*DeltaRequest)(nil),          // 7: dfs.mirror.v1.DeltaRequest
+	(*Cursor)(nil),                // 8: dfs.mirror.v1.Cursor
+	(*DeltaReply)(nil),            // 9: dfs.mirror.v1.DeltaReply
+	(*Change)(nil),                // 10: dfs.mirror.v1.Change
+	(*Xattr)(nil),                 // 11: dfs.mirror.v1.Xattr
+	(*Extent)(nil),                // 12: dfs.mirror.v1.Extent
+	(*Origin)(nil),                // 13: dfs.mirror.v1.Origin
+	(*Snapshot)(nil),              // 14: dfs.mirror.v1.Snapshot
+	(*Copy)(nil),                  // 15: dfs.mirror.v1.Copy
+	(*Plan)(nil),                  // 16: dfs.mirror.v1.Plan
+	(*Secrets)(nil),               // 17: dfs.mirror.v1.Secrets
+	(*Orders)(nil),                // 18: dfs.mirror.v1.Orders
+	(*State)(nil),                 // 19: dfs.mirror.v1.State
+	(*Round)(nil),                 // 20: dfs.mirror.v1.Round
+	(*Progress)(nil),              // 21: dfs.mirror.v1.Progress
+	(*HoldRequest)(nil),           // 22: dfs.mirror.v1.HoldRequest
+	(*GrantsRequest)(nil),         // 23: dfs.mirror.v1.GrantsRequest
+	(*GrantsReply)(nil),           // 24: dfs.mirror.v1.GrantsReply
+	(*InheritRequest)(nil),        // 25: dfs.mirror.v1.InheritRequest
+	(*InheritReply)(nil),          // 26: dfs.mirror.v1.InheritReply
+	(*HoldReply)(nil),             // 27: dfs.mirror.v1.HoldReply
+	(*Settings)(nil),              // 28: dfs.mirror.v1.Settings
+	(*ListRequest)(nil),           // 29: dfs.mirror.v1.ListRequest
+	(*ListReply)(nil),             // 30: dfs.mirror.v1.ListReply
+	(*AddRequest)(nil),            // 31: dfs.mirror.v1.AddRequest
+	(*ControlRequest)(nil),        // 32: dfs.mirror.v1.ControlRequest
+	(*ClaimRequest)(nil),          // 33: dfs.mirror.v1.ClaimRequest
+	(*ClaimReply)(nil),            // 34: dfs.mirror.v1.ClaimReply
+	(*ReportRequest)(nil),         // 35: dfs.mirror.v1.ReportRequest
+	nil,                           // 36: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 37: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 38: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 39: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 40: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 41: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 42: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
-	7,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
-	9,  // 1: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
-	7,  // 2: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
+	8,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
+	10, // 1: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
+	8,  // 2: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
 	0,  // 3: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
 	1,  // 4: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
-	10, // 5: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
-	11, // 6: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
+	11, // 5: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
+	12, // 6: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
 	3,  // 7: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	15, // 8: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
+	16, // 8: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
 	4,  // 9: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
-	17, // 10: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
-	18, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	33, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
-	20, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
-	12, // 14: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
-	13, // 15: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	19, // 16: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
-	17, // 17: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
-	17, // 18: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	20, // 19: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
-	13, // 20: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	12, // 21: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	13, // 22: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	14, // 23: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	34, // 24: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	35, // 25: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	36, // 26: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	37, // 27: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	38, // 28: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	39, // 29: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	14, // 30: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 31: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	15, // 32: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	16, // 33: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	5,  // 34: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	14, // 35: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	16, // 36: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	20, // 37: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	18, // 38: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	6,  // 39: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	21, // 40: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	26, // 41: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	28, // 42: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	29, // 43: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	22, // 44: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	30, // 45: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	32, // 46: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	8,  // 47: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	24, // 48: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	27, // 49: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	14, // 50: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	14, // 51: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	23, // 52: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	31, // 53: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	14, // 54: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	47, // [47:55] is the sub-list for method output_type
-	39, // [39:47] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	18, // 10: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
+	19, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
+	36, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	21, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
+	13, // 14: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
+	14, // 15: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
+	20, // 16: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	18, // 17: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
+	18, // 18: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
+	21, // 19: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	5,  // 20: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
+	14, // 21: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	38, // 22: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	39, // 23: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	13, // 24: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	14, // 25: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	15, // 26: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	37, // 27: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	38, // 28: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	39, // 29: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	40, // 30: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	41, // 31: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	42, // 32: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	38, // 33: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	39, // 34: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	15, // 35: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 36: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	16, // 37: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	17, // 38: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 39: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	15, // 40: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	17, // 41: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	21, // 42: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	19, // 43: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 44: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	22, // 45: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	29, // 46: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	31, // 47: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	32, // 48: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	23, // 49: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	25, // 50: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	33, // 51: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	35, // 52: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	9,  // 53: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	27, // 54: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	30, // 55: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	15, // 56: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	15, // 57: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	24, // 58: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	26, // 59: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	34, // 60: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	15, // 61: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	53, // [53:62] is the sub-list for method output_type
+	44, // [44:53] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -3854,14 +4085,14 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
-	file_mirror_proto_msgTypes[26].OneofWrappers = []any{}
+	file_mirror_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   34,
+			NumEnums:      7,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	Mirrors_Add_FullMethodName     = "/dfs.mirror.v1.Mirrors/Add"
 	Mirrors_Control_FullMethodName = "/dfs.mirror.v1.Mirrors/Control"
 	Mirrors_Grants_FullMethodName  = "/dfs.mirror.v1.Mirrors/Grants"
+	Mirrors_Inherit_FullMethodName = "/dfs.mirror.v1.Mirrors/Inherit"
 	Mirrors_Claim_FullMethodName   = "/dfs.mirror.v1.Mirrors/Claim"
 	Mirrors_Report_FullMethodName  = "/dfs.mirror.v1.Mirrors/Report"
 )
@@ -47,6 +48,8 @@ type MirrorsClient interface {
 	Control(ctx context.Context, in *ControlRequest, opts ...grpc.CallOption) (*Copy, error)
 	// Grants lists the folders below one to which mounts, S3 keys or buckets are limited.
 	Grants(ctx context.Context, in *GrantsRequest, opts ...grpc.CallOption) (*GrantsReply, error)
+	// Inherit has a folder keep at least as much history as some rules do. It never shortens a time.
+	Inherit(ctx context.Context, in *InheritRequest, opts ...grpc.CallOption) (*InheritReply, error)
 	// Claim makes a session the only worker of a copy, for as long as the session lives.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimReply, error)
 	// Report stores what the worker has done.
@@ -121,6 +124,16 @@ func (c *mirrorsClient) Grants(ctx context.Context, in *GrantsRequest, opts ...g
 	return out, nil
 }
 
+func (c *mirrorsClient) Inherit(ctx context.Context, in *InheritRequest, opts ...grpc.CallOption) (*InheritReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InheritReply)
+	err := c.cc.Invoke(ctx, Mirrors_Inherit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *mirrorsClient) Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimReply)
@@ -157,6 +170,8 @@ type MirrorsServer interface {
 	Control(context.Context, *ControlRequest) (*Copy, error)
 	// Grants lists the folders below one to which mounts, S3 keys or buckets are limited.
 	Grants(context.Context, *GrantsRequest) (*GrantsReply, error)
+	// Inherit has a folder keep at least as much history as some rules do. It never shortens a time.
+	Inherit(context.Context, *InheritRequest) (*InheritReply, error)
 	// Claim makes a session the only worker of a copy, for as long as the session lives.
 	Claim(context.Context, *ClaimRequest) (*ClaimReply, error)
 	// Report stores what the worker has done.
@@ -188,6 +203,9 @@ func (UnimplementedMirrorsServer) Control(context.Context, *ControlRequest) (*Co
 }
 func (UnimplementedMirrorsServer) Grants(context.Context, *GrantsRequest) (*GrantsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Grants not implemented")
+}
+func (UnimplementedMirrorsServer) Inherit(context.Context, *InheritRequest) (*InheritReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Inherit not implemented")
 }
 func (UnimplementedMirrorsServer) Claim(context.Context, *ClaimRequest) (*ClaimReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Claim not implemented")
@@ -324,6 +342,24 @@ func _Mirrors_Grants_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Mirrors_Inherit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InheritRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MirrorsServer).Inherit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Mirrors_Inherit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MirrorsServer).Inherit(ctx, req.(*InheritRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Mirrors_Claim_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimRequest)
 	if err := dec(in); err != nil {
@@ -390,6 +426,10 @@ var Mirrors_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Grants",
 			Handler:    _Mirrors_Grants_Handler,
+		},
+		{
+			MethodName: "Inherit",
+			Handler:    _Mirrors_Inherit_Handler,
 		},
 		{
 			MethodName: "Claim",

@@ -47,6 +47,9 @@ func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	if l.page, err = l.bucket.List(r.ctx, q); err != nil {
 		return l, r.failure(err)
 	}
+	if m := r.cfg.Client.ClusterMap(); m != nil && r.bucket.snapshot == "" && r.header(object.ClusterHeader) == strconv.FormatUint(uint64(m.Cluster), 10) {
+		r.setHeader(object.FolderHeader, strconv.FormatUint(l.page.Bucket, 10))
+	}
 	if l.document, err = r.beginListing(root, q, len(l.page.Keys)); err != nil {
 		return l, err
 	}

@@ -34,6 +34,8 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 		dfs import $S --root /new/home --delete --yes | grep '1 file with 4 B; 6 unchanged, 1 removed'; same new/home`,
 		env+failsWith("dfs import new new/home/in", "overlap")+failsWith("dfs import new/home new --delete --yes", "overlap")+
 			failsWith("dfs import $S --root /new/home/sym", "no symlink")+failsWith("dfs import $S/none other", "no such file")+"test ! -e other",
+		env+"mkdir $S/bound; mount --bind new/home/d $S/bound; trap 'umount $S/bound; rmdir $S/bound' EXIT; "+
+			failsWith("dfs import $S new/home --delete --yes", "overlap")+"test ! -e new/home/bound",
 		env+"mkdir $S/.dfs-trash; "+failsWith("dfs import $S new/home", "not kept: new/home/.dfs-trash")+"rmdir $S/.dfs-trash")
 
 	long := strings.Repeat("l", 300)
@@ -42,6 +44,7 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 		must(t, client.Put("box/from/"+key, make([]byte, []int{5 << 20, 1, 0, 0, 1}[i]), "Content-Encoding", "br", "X-Amz-Meta-Iv", "1 2", "X-Amz-Tagging", "p=y"))
 	}
 	h.run(0, env+failsWith("AWS_SECRET_ACCESS_KEY=x dfs import s3://box/from box/to", "secret key .* is wrong")+
+		failsWith("dfs import s3://box/from box --delete --yes", "overlap")+failsWith("dfs import s3://box box/in", "overlap")+
 		"dfs import s3://box/from box/to; dfs import s3://box/from box/to -o json | grep 'read_bytes.: 0'")
 	describe := func(key string) string {
 		var text strings.Builder

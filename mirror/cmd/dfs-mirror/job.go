@@ -87,9 +87,9 @@ func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(tra
 	if err != nil || len(done.Settings) == 0 {
 		return err
 	}
-	encoded, buckets := settings.BlockPublic(done.Settings)
+	encoded, buckets := settings.Disarm(done.Settings)
 	if len(buckets) > 0 {
-		tell(transfer.Event{Note: fmt.Sprintf("the buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block'", buckets)})
+		tell(transfer.Event{Note: fmt.Sprintf("the buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled", buckets)})
 	}
 	refused, err := settings.Apply(ctx, admin, fs, done.Top, encoded)
 	for _, why := range refused {

@@ -1,0 +1,111 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/mirror/settings"
+	"dfs/mirror/store"
+	"dfs/object"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
+)
+
+func TestPromotionKeepsAsMuchHistoryAsTheSourceInherited(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetTrash, &adminpb.SetTrashRequest{Ino: uint64(dfs.RootIno), Rule: &adminpb.TrashRule{KeepSeconds: 777, All: true}}))
+		for name, value := range map[string]string{"every": "7h", "keep-daily": "2000h", "keep-all": "1h"} {
+			must(callAdmin(ctx, source.site, adminpb.AdminClient.SetConfig, &adminpb.SetConfigRequest{Name: "snapshot-" + name, Value: value}))
+		}
+		target.now(id)
+		target.promote(id)
+		must(target.c.Master("master-1").Inspect(func(v meta.View) error {
+			if got := fmt.Sprint(must(v.TrashRuleOf(dfs.Ino(target.top))), must(v.ScheduleIn(dfs.Ino(target.top))).Schedule); got != "{777 true} {7h0m0s 24h0m0s 168h0m0s 2000h0m0s}" {
+				t.Errorf("the rules are %s", got)
+			}
+			return nil
+		}))
+		refused := must(settings.Apply(ctx, target.admin, target.fs, dfs.RootIno, source.settings()))
+		time.Sleep(time.Second) // for the cluster map
+		whole := must(callAdmin(ctx, target.site, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: uint64(dfs.RootIno)})).Schedule
+		if whole.DailyNanos != int64(2000*time.Hour) || whole.AllNanos != int64(24*time.Hour) {
+			t.Errorf("the root has %v; refused: %v", whole, refused)
+		}
+	})
+}
+
+func (s *testSite) settings() []byte {
+	return must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Follows: true, Path: []byte("/top"), Look: true, Settings: true})).Settings
+}
+
+func TestPoliciesFindTheirClassByName(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		for s, classes := range map[*testSite][]string{source: {"hdd", "tape"}, target: {"nvme", "hdd"}} {
+			for _, class := range classes {
+				s.c.AddChunkServerOf(class)
+				time.Sleep(5 * time.Second)
+			}
+		}
+		for _, class := range []string{"hdd", "tape"} {
+			dir := must(source.fs.MkdirAll(t.Context(), root, "/top/"+class, 0o755))
+			check(source.fs.SetPolicy(t.Context(), root, dir.Ino, must(source.fs.ClusterMap().Classes().ParsePolicy("copies=1,on="+class))))
+		}
+		if s := target.now(id); !strings.Contains(s.String(), "copies=1,on=tape") {
+			t.Errorf("the state does not name the lacking class: %v", s)
+		}
+		for name, want := range map[string]string{"hdd": "copies=1,on=hdd", "tape": "copies=1"} {
+			if got := target.fs.ClusterMap().Classes().Policy(must(target.fs.Stat(t.Context(), "/top/"+name)).Layout); got != want {
+				t.Errorf("%s has %s, want %s", name, got, want)
+			}
+		}
+	})
+}
+
+func TestOlderFilesGetNoRuleThatDeletesThem(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, rules := t.Context(), "<Status>Enabled</Status><StorageClass>COLD</StorageClass>"
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			b := &metapb.Bucket{Name: "box", Nonce: 1, Settings: map[string][]byte{object.LifecycleSetting: []byte(rules)}}
+			_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: source.top, Bucket: b})
+			return err
+		}))
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: target.now(id).Snapshot}))
+		if note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note; !strings.Contains(note, "COLD") {
+			t.Errorf("the note is %q", note)
+		}
+		inPlace, _ := settings.Disarm(source.settings())
+		must(settings.Apply(ctx, source.admin, source.fs, dfs.Ino(source.top), inPlace))
+		for _, s := range []*testSite{source, target} {
+			if got := string(s.settings()); !strings.Contains(got, "<Status>Disabled<") || !strings.Contains(got, "RestrictPublicBuckets") {
+				t.Errorf("the bucket is %q", got)
+			}
+		}
+	})
+}
+
+func TestBackupHidesNoLossOfItsRepository(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, _ *testSite, _ uint64) {
+		id, vault := source.backUp("secret"), store.NewFolder(source.vault, "/vault")
+		source.now(id)
+		for _, name := range must(vault.List(t.Context(), "index")) {
+			check(vault.Remove(t.Context(), "index/"+name))
+		}
+		source.now(id)
+		if wrong := source.verify(id); wrong != "" {
+			t.Errorf("after a round without changes: %s", wrong)
+		}
+		source.now(id)
+		check(source.vault.Rename("/vault", "/unmounted"))
+		source.order(id, mirrorpb.ControlRequest_ACCEPT) // before the question
+		source.fails(id, "bring the old one back")
+	})
+}
