@@ -1,95 +1,11 @@
 package fuse
 
 import (
-	"sync"
 	"time"
 
 	"dfs"
 	"dfs/fuse/internal/view"
 )
-
-// folderAttrs is the replies with attributes of folders that may be on their way to the kernel.
-//
-// After a change of names the kernel marks the folder's attributes as old, but it discards no reply about them.
-// So a reply to another thread, from before the change, would count until its time is over. The change therefore
-// invalidates the folder.
-type folderAttrs struct {
-	stripes [64]folderStripe
-}
-
-type folderStripe struct {
-	mu sync.Mutex
-	of map[dfs.Ino]folderReplies // the folders that the kernel knows
-}
-
-// folderReplies is the replies about one folder.
-type folderReplies struct {
-	askUntil time.Time // the kernel may keep no reply until then
-	kept     bool      // the kernel may keep one that came since the last change
-	thread   uint32    // that got all of those; 0: several threads, or unknown
-}
-
-func (f *folderAttrs) stripe(ino dfs.Ino) *folderStripe {
-	return &f.stripes[ino%dfs.Ino(len(f.stripes))]
-}
-
-// noteReply notes a reply to a thread, and returns how long the kernel may keep it: at most what valid returns.
-// certain says that the kernel cannot discard this reply.
-func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid func(*dfs.Attr) time.Duration) (keep time.Duration) {
-	s := f.stripe(a.Ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := s.of[a.Ino]
-	if r.askUntil.IsZero() || time.Now().After(r.askUntil) {
-		keep = valid(a)
-	}
-	if keep > 0 && !certain {
-		if r.kept && r.thread != thread {
-			thread = 0
-		}
-		r.kept, r.thread = true, thread
-	}
-	if s.of == nil {
-		s.of = map[dfs.Ino]folderReplies{}
-	}
-	s.of[a.Ino] = r
-	return keep
-}
-
-// withhold lets the kernel keep no reply about a folder for a while.
-func (f *folderAttrs) withhold(ino dfs.Ino, d time.Duration) {
-	s := f.stripe(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r, known := s.of[ino]; known {
-		r.askUntil = time.Now().Add(d)
-		s.of[ino] = r
-	}
-}
-
-// outdate notes that all replies about a folder are old. It reports whether one may be on its way to another thread than this one.
-func (f *folderAttrs) outdate(ino dfs.Ino, thread uint32) (discard bool) {
-	s := f.stripe(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := s.of[ino]
-	if !r.kept {
-		return false
-	}
-	r.kept = false
-	s.of[ino] = r
-	return r.thread == 0 || r.thread != thread
-}
-
-// forget notes that the kernel has forgotten an inode.
-func (f *folderAttrs) forget(ino dfs.Ino) {
-	s := f.stripe(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if delete(s.of, ino); len(s.of) == 0 {
-		s.of = nil // a map never shrinks
-	}
-}
 
 // changesNames has the requests that change names in their node.
 var changesNames = [opCount]bool{
@@ -98,7 +14,7 @@ var changesNames = [opCount]bool{
 
 // folderChanged is called before a thread gets the reply to a change of names.
 func (fs *fileSystem) folderChanged(ino dfs.Ino, thread uint32) {
-	if fs.folders.outdate(ino, thread) {
+	if fs.folders.Outdate(ino, thread) {
 		fs.invalidateAttr(ino)
 	}
 }
@@ -106,7 +22,7 @@ func (fs *fileSystem) folderChanged(ino dfs.Ino, thread uint32) {
 // askAgain makes the kernel request the attributes of a folder in each call that passes it, for a while.
 func (fs *fileSystem) askAgain(node uint64, d time.Duration) {
 	ino := fs.ino(node)
-	fs.folders.withhold(ino, d)
+	fs.folders.Withhold(ino, d)
 	if fs.trust(ino) == view.Sure { // else the kernel has kept none
 		fs.invalidateAttr(ino)
 	}

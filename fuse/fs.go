@@ -68,7 +68,7 @@ type fileSystem struct {
 
 	lookups  lookups.Table
 	takers   takers.Set
-	folders  folderAttrs
+	folders  view.Folders
 	places   places
 	moved    movedFolders
 	failed   failedLookups

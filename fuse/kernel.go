@@ -66,7 +66,7 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 	}
 	var coming []dfs.Ino // inodes that the kernel is about to know
 	for _, ino := range inos {
-		fs.folders.outdate(ino, 0)
+		fs.folders.Outdate(ino, 0)
 		fs.views.Invalidate(ino, func() bool {
 			status, listed := fs.invalidateListing(ino)
 			if !listed {
@@ -206,7 +206,7 @@ func (fs *fileSystem) noteReply(a *dfs.Attr, r view.Request) time.Duration {
 	if !a.IsDir() {
 		return fs.views.Tell(a, r, fs.client.Tell)
 	}
-	keep := fs.views.Tell(a, r, func(a *dfs.Attr) time.Duration { return fs.folders.noteReply(a, r.Thread, r.Certain, fs.client.Tell) })
+	keep := fs.views.Tell(a, r, func(a *dfs.Attr) time.Duration { return fs.folders.NoteReply(a, r.Thread, r.Certain, fs.client.Tell) })
 	if keep == 0 && !r.Certain && fs.client.Outdated(a) && fs.trust(a.Ino) == view.Sure {
 		// A change has overtaken this reply. If the kernel took it over, it would discard the reply to a later stat(2).
 		fs.invalidateAttr(a.Ino)

@@ -19,7 +19,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	}
 	folder := fs.ino(header.NodeId)
 	e := entry{header.NodeId, name}
-	switch err := r.recheck(folder, access.Exec); {
+	held := fs.client.NameLease(folder)
+	passed, err := r.passed(folder, access.Exec)
+	switch {
 	case err == nil || fs.views.Unasked(folder, r.seen()):
 	case errors.Is(err, dfs.EACCES):
 		return fs.spareName(r, e, gofuse.EACCES)
@@ -36,6 +38,10 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	}
 	if err == nil && folder.IsHidden() {
 		attr, err = fs.followTime(r, fs.cred(header), header.NodeId, attr)
+	} else if err == nil {
+		if err = r.stillEnters(folder, passed, held != 0 && held == lease); errors.Is(err, dfs.EACCES) {
+			return fs.spareName(r, e, gofuse.EACCES)
+		}
 	}
 	if err != nil {
 		return fs.failLookup(r, e, r.status(err))
@@ -97,7 +103,7 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	fs.lookups.Forgotten(fs.ino(nodeid), nlookup)
 	if fs.lookups.Of(fs.ino(nodeid)).Times() == 0 {
 		fs.views.Forget(fs.ino(nodeid))
-		fs.folders.forget(fs.ino(nodeid))
+		fs.folders.Forget(fs.ino(nodeid))
 		fs.places.forget(nodeid)
 	} else if isRoute(nodeid) { // the kernel knows the folder by another route too
 		fs.places.forget(nodeid)

@@ -57,6 +57,19 @@ func (r *request) passed(ino dfs.Ino, want uint32) (view.Rights, error) {
 	return view.RightsOf(&attr), err
 }
 
+// stillEnters checks the caller of a lookup again, since the name may be younger than a chmod that has closed its folder.
+// held says that the folder's lease has lasted, and with it its ACL.
+func (r *request) stillEnters(folder dfs.Ino, passed view.Rights, held bool) error {
+	attr, err := r.fs.client.GetAttr(r, folder)
+	if err != nil || view.RightsOf(&attr) == passed && (held || attr.Flags&dfs.FlagAccessACL == 0) {
+		return unlessGone(err)
+	}
+	if err = r.callerMay(&attr, access.Exec); errors.Is(err, dfs.EACCES) {
+		r.fs.views.Doubt(&attr) // the kernel can repeat the lookup without a check
+	}
+	return err
+}
+
 // unlessGone leaves the verdict on a removed inode to the request itself.
 func unlessGone(err error) error {
 	if errors.Is(err, dfs.ESTALE) || errors.Is(err, dfs.ENOENT) {

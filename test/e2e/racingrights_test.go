@@ -59,6 +59,31 @@ func TestRacingCallsKeepToTheRights(t *testing.T) {
 	}
 }
 
+// The kernel has admitted the stranger, and the lookup waits for a recall. What it finds then can be younger than the chmod.
+func TestLookupIsRefusedIfItsFolderClosesMeanwhile(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	admin, there, writer := c.mount(t).dir, c.mount(t).dir, c.mount(t)
+	must(t, os.Mkdir(admin+"/d", 0o755))
+	must(t, os.WriteFile(admin+"/d/f", nil, 0o644))
+	f, err := os.OpenFile(writer.dir+"/d/f", os.O_WRONLY, 0)
+	must(t, err)
+	defer f.Close()
+	must(t, os.Chmod(admin+"/d", 0o711)) // so the writer has no lease on the folder
+	dir, err := os.Open(there + "/d")
+	must(t, err)
+	defer dir.Close()
+	_, err = f.WriteString("new")
+	worker := writer.worker()
+	must(t, errors.Join(err, unix.Kill(worker, unix.SIGSTOP)))
+	var lookup sync.WaitGroup
+	lookup.Go(func() { err = strangerMay(false, func() error { return openIn(dir, "f", unix.O_RDONLY) }) })
+	time.Sleep(200 * time.Millisecond)
+	closed := errors.Join(os.Chmod(admin+"/d", 0o700), unix.Kill(worker, unix.SIGCONT))
+	lookup.Wait()
+	must(t, errors.Join(err, closed))
+}
+
 // asCapableStranger is asStranger with CAP_DAC_OVERRIDE, which lets it into all folders, and makes it the owner of nothing.
 func asCapableStranger(fn func() error) error {
 	done := make(chan error)

@@ -192,6 +192,11 @@ func (t *Table) Of(ino dfs.Ino, r Request) (rights Rights, trust Trust) {
 	return v.rights, v.trust
 }
 
+// Doubt notes rights that the kernel has not got yet, although it has just admitted a caller.
+func (t *Table) Doubt(a *dfs.Attr) {
+	t.edit(a.Ino, func(v *view) { v.rights, v.trust, v.proof, v.asked = RightsOf(a), Changed, proof{}, clock(time.Now()) })
+}
+
 // Unasked reports whether the kernel has not lately asked for rights that are in doubt. It has then checked none, as for an overlay.
 func (t *Table) Unasked(ino dfs.Ino, r Request) (is bool) {
 	t.edit(ino, func(v *view) { is = v.asked == 0 || clock(r.Began)-v.asked > takers.Late })
