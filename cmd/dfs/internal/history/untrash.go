@@ -178,7 +178,7 @@ func (u *untrashing) say(cmd *cobra.Command) {
 		fmt.Fprintf(hints, "It leaves %s of other removals in the trash: %s. --since TIME or --all takes more.\n", command.Count(len(u.stay), "name"), cli.Printable(namesOf(u.stay).Error()))
 	}
 	if u.earlier {
-		fmt.Fprintln(hints, "This path has had earlier folders, whose files stay in the trash. --since TIME or --all takes those too.")
+		fmt.Fprintln(hints, "Other removals have taken earlier folders of this path, which stay in the trash. --since TIME or --all takes those too.")
 	}
 	if len(u.skipped) > 0 {
 		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(slices.Collect(maps.Keys(u.skipped))).Error()))

@@ -140,6 +140,27 @@ func TestOwnerGetsAReadOnlyTreeBack(t *testing.T) {
 	})
 }
 
+func TestRemovalHasEarlierFoldersOfItsPath(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		for i, c := range []struct {
+			mode  uint32
+			pause time.Duration
+			want  string
+		}{{dfs.TypeDir, 0, "2 false false"}, {0, 0, "1 true false"}, {dfs.TypeDir, removalGap, "1 false true"}} {
+			w := newWorld(t, fs, i)
+			w.make(w.make(w.top, "d", dfs.TypeDir|0o755), "f", 0o644)
+			w.remove(w.top, "d")
+			time.Sleep(c.pause)
+			d := w.make(w.top, "d", c.mode|0o755)
+			w.remove(w.top, "d")
+			u := w.restoreOf(d.path(), 0)
+			w.ok(errors.Join(u.plan(t.Context()), u.restore(t.Context())))
+			got := fmt.Sprint(u.restored, u.leftOut() != nil, u.earlier)
+			w.must(got == c.want, "restored names, failure, hint at other removals: %s, want %s", got, c.want)
+		}
+	})
+}
+
 func TestSavesHideNoDeletion(t *testing.T) {
 	withTrash(t, func(t *testing.T, fs *client.FS) {
 		for i, deleted := range []bool{false, true} {
@@ -432,7 +453,7 @@ func (w *world) asked(u *untrashing) (list []*node) {
 		}
 		named := live[u.target] == nil
 		if named && n == end || wide && !n.gone.Before(u.since) ||
-			!wide && end != nil && n.by == end.by && n.burst == end.burst && (!named || n.isBelow(end)) && (hidden == nil || hidden.by == end.by) {
+			!wide && end != nil && n.by == end.by && n.burst == end.burst && (hidden == nil || hidden.by == end.by) {
 			list = append(list, n)
 		}
 	}

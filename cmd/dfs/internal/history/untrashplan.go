@@ -48,7 +48,7 @@ type untrashing struct {
 	back       []*removed             // what comes back, each after its folder
 
 	stay             []string              // missing names that were not asked for, without those below them
-	earlier          bool                  // the trash has earlier folders with the path of the named one, or above it
+	earlier          bool                  // other removals have folders with the path of the named one, or above it
 	skipped          map[string]bool       // paths of temporary files
 	left             map[obstacle][]string // what was asked for, and cannot come back
 	gaps             trashGaps
@@ -230,9 +230,7 @@ func (u *untrashing) findNamed(ctx context.Context) error {
 	}
 	e.asked = true
 	if u.take(e); !u.wide() {
-		// A folder of S3 goes with its last key, and comes with the next.
-		u.earlier = slices.ContainsFunc(u.queue, func(x *removed) bool { return x.isDir() && (e.isDir() || x.path == e.path) })
-		u.queue, u.removal = nil, []*removed{e}
+		u.removal = []*removed{e} // it can have earlier folders of this path: one of S3 goes with its last key, and comes with the next
 		// A job above the folder has only older versions.
 		u.gaps.removing = slices.DeleteFunc(u.gaps.removing, func(tree string) bool { return e.home && filepath.Dir(tree) != u.folder })
 	}
@@ -253,6 +251,9 @@ func (u *untrashing) choose(ctx context.Context) error {
 			if err := u.load(ctx, e.path, e); err != nil {
 				return err
 			}
+		}
+		if u.named != nil && !e.asked && e.isDir() && (e.path == u.target || u.named.isDir() && u.next(e.path) != "") {
+			u.earlier = true
 		}
 		if u.next(e.path) != "" || !u.isLoss(e) {
 			continue

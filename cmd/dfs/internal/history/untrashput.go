@@ -148,8 +148,7 @@ func (u *untrashing) audit(ctx context.Context) error {
 	look = func(source, folder string) error {
 		_, err := u.tree.eachTrashed(ctx, source, func(t *adminpb.Trashed) error {
 			e, next, trash := newRemoved(t, folder, nil), u.next(folder), source
-			otherVersion := !u.wide() && u.named != nil && e.path == u.target && byAge(e, u.named) != 0
-			if e.name == "" || next != "" && e.name != next || e.at.Before(since) || otherVersion {
+			if e.name == "" || next != "" && e.name != next || e.at.Before(since) {
 				return nil
 			}
 			// A name that was in use may have gone since, as a journal does all the time.
