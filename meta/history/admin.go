@@ -171,8 +171,9 @@ func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Durati
 		if cuts, out.Kept, err = query.ScheduledIn(v, area); err != nil {
 			return err
 		}
+		inside := map[dfs.Ino]bool{}
 		out.Trashed, err = k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
-			return countsFor(v, t, area) && old(t.Time)
+			return old(t.Time) && wasIn(v, t, area, inside)
 		}, dryRun)
 		return err
 	})

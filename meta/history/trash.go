@@ -76,6 +76,24 @@ func countsFor(v meta.View, t *meta.Trashed, area dfs.Ino) bool {
 	return err == nil && inside
 }
 
+// wasIn is countsFor, and also true for an entry that was removed there before the folder became an area. known has the results
+// for the entries of some folders.
+func wasIn(v meta.View, t *meta.Trashed, area dfs.Ino, known map[dfs.Ino]bool) bool {
+	if countsFor(v, t, area) {
+		return true
+	}
+	inside, is := known[t.Folder]
+	if !is {
+		if above, err := v.Trashed(t.Folder); err == nil {
+			inside = wasIn(v, &above, area, known)
+		} else {
+			inside = countsFor(v, &meta.Trashed{Ino: t.Folder}, area)
+		}
+		known[t.Folder] = inside
+	}
+	return inside
+}
+
 // SetTrash sets the rule of a folder.
 func (k *Keeper) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
 	err := k.term.RecallUnsent(ctx, 0, dfs.Ino(req.Ino))
