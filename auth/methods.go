@@ -78,6 +78,7 @@ var methods = map[string][]Role{
 
 	"/dfs.admin.v1.Classes/RenameClass":     {Admin},
 	"/dfs.admin.v1.Classes/SetAging":        {Admin},
+	"/dfs.admin.v1.Classes/OtherPolicies":   {Viewer, Admin},
 	"/dfs.admin.v1.Classes/AgingRules":      {Viewer, Admin},
 	"/dfs.admin.v1.Classes/SetStorageClass": {Admin},
 	"/dfs.admin.v1.Classes/StorageClasses":  {Viewer, Admin},

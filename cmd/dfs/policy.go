@@ -120,7 +120,7 @@ you add --recursive.`,
 			}
 			v := newPolicyView(args[0], status.classNames, l)
 			if !dryRun {
-				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l, recursive); err != nil {
+				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l, v.Policy, recursive); err != nil {
 					return err
 				}
 			}
@@ -164,14 +164,14 @@ func (g *global) dialClusterOf(ctx context.Context, path string) (*client.FS, er
 	return g.Dial(ctx, client.Config{Masters: addrs, OpTimeout: g.Timeout})
 }
 
-func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, recursive bool) error {
+func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, policy string, recursive bool) error {
 	fs, err := g.dialClusterOf(cmd.Context(), path)
 	if err != nil {
 		return err
 	}
 	err = fs.SetPolicy(cmd.Context(), dfs.Cred{}, ino, l)
 	if err == nil && recursive {
-		err = setPolicyBelow(cmd.Context(), fs, ino, path, l)
+		err = g.setPolicyBelow(cmd.Context(), fs, ino, path, l, policy)
 	} else if err == nil {
 		noteOtherPolicies(cmd, fs, ino, path)
 	}

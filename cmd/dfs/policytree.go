@@ -9,10 +9,14 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
+	"dfs/proto/adminpb"
 )
 
 // A folder inherits its policy when it is created, so a new policy does not reach the subfolders that exist.
@@ -57,22 +61,34 @@ func eachSubfolder(ctx context.Context, fs *client.FS, top dfs.Ino, path string,
 	return nil
 }
 
-// setPolicyBelow walks until nothing is left, since one walk misses a folder that moves to where it has been.
-func setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string, l dfs.Layout) (err error) {
-	const walksMax, cleanWalks = 20, 3
-	for walks, clean := 0, 0; err == nil && clean < cleanWalks; walks, clean = walks+1, clean+1 {
-		if walks == walksMax {
-			return errors.New("folders with another policy keep arriving: stop the programs that move them, and run it again")
-		}
-		err = eachSubfolder(ctx, fs, top, path, math.MaxInt, func(_ string, a *dfs.Attr) error {
-			if a.Layout == l {
-				return nil
+// setPolicyBelow gives a policy to the folders of a tree. A walk misses a folder that moves to where it has been, so the leader
+// checks the result.
+func (g *global) setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string, l dfs.Layout, policy string) error {
+	const checksMax = 20
+	todo := []uint64{uint64(top)}
+	for range checksMax {
+		for _, ino := range todo {
+			if err := eachSubfolder(ctx, fs, dfs.Ino(ino), path, math.MaxInt, func(_ string, a *dfs.Attr) error {
+				if a.Layout == l {
+					return nil
+				}
+				return fs.SetPolicy(ctx, dfs.Cred{}, a.Ino, l)
+			}); err != nil {
+				return err
 			}
-			clean = -1
-			return fs.SetPolicy(ctx, dfs.Cred{}, a.Ino, l)
+		}
+		err := g.LeaderStream(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error {
+			r, err := adminpb.NewClassesClient(conn).OtherPolicies(ctx, &adminpb.OtherPoliciesRequest{Folder: uint64(top), Policy: policy})
+			todo = r.GetFolders()
+			return err
 		})
+		if status.Code(err) == codes.Unimplemented {
+			return errors.New("the policy is set, but masters of this version cannot check for folders that have moved meanwhile: update them, and run it again")
+		} else if err != nil || len(todo) == 0 {
+			return err
+		}
 	}
-	return err
+	return errors.New("folders with another policy keep arriving: stop the programs that move them, and run it again")
 }
 
 // refuseWeakening fails if a policy survives fewer lost servers than one that a subfolder has of its own.

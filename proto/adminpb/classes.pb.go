@@ -482,6 +482,102 @@ func (x *StorageClassesReply) GetClasses() []*StorageClass {
 	return nil
 }
 
+type OtherPoliciesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Policy        string                 `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherPoliciesRequest) Reset() {
+	*x = OtherPoliciesRequest{}
+	mi := &file_classes_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherPoliciesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherPoliciesRequest) ProtoMessage() {}
+
+func (x *OtherPoliciesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_classes_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherPoliciesRequest.ProtoReflect.Descriptor instead.
+func (*OtherPoliciesRequest) Descriptor() ([]byte, []int) {
+	return file_classes_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *OtherPoliciesRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *OtherPoliciesRequest) GetPolicy() string {
+	if x != nil {
+		return x.Policy
+	}
+	return ""
+}
+
+type OtherPoliciesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folders       []uint64               `protobuf:"varint,1,rep,packed,name=folders,proto3" json:"folders,omitempty"` // the first 100,000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherPoliciesReply) Reset() {
+	*x = OtherPoliciesReply{}
+	mi := &file_classes_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherPoliciesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherPoliciesReply) ProtoMessage() {}
+
+func (x *OtherPoliciesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_classes_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherPoliciesReply.ProtoReflect.Descriptor instead.
+func (*OtherPoliciesReply) Descriptor() ([]byte, []int) {
+	return file_classes_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *OtherPoliciesReply) GetFolders() []uint64 {
+	if x != nil {
+		return x.Folders
+	}
+	return nil
+}
+
 var File_classes_proto protoreflect.FileDescriptor
 
 const file_classes_proto_rawDesc = "" +
@@ -512,14 +608,20 @@ const file_classes_proto_rawDesc = "" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\"\x17\n" +
 	"\x15StorageClassesRequest\"K\n" +
 	"\x13StorageClassesReply\x124\n" +
-	"\aclasses\x18\x01 \x03(\v2\x1a.dfs.admin.v1.StorageClassR\aclasses2\x91\x03\n" +
+	"\aclasses\x18\x01 \x03(\v2\x1a.dfs.admin.v1.StorageClassR\aclasses\"F\n" +
+	"\x14OtherPoliciesRequest\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x16\n" +
+	"\x06policy\x18\x02 \x01(\tR\x06policy\".\n" +
+	"\x12OtherPoliciesReply\x12\x18\n" +
+	"\afolders\x18\x01 \x03(\x04R\afolders2\xe8\x03\n" +
 	"\aClasses\x12O\n" +
 	"\vRenameClass\x12 .dfs.admin.v1.RenameClassRequest\x1a\x1e.dfs.admin.v1.RenameClassReply\x12B\n" +
 	"\bSetAging\x12\x1d.dfs.admin.v1.SetAgingRequest\x1a\x17.dfs.admin.v1.AgingRule\x12L\n" +
 	"\n" +
 	"AgingRules\x12\x1f.dfs.admin.v1.AgingRulesRequest\x1a\x1d.dfs.admin.v1.AgingRulesReply\x12I\n" +
 	"\x0fSetStorageClass\x12\x1a.dfs.admin.v1.StorageClass\x1a\x1a.dfs.admin.v1.StorageClass\x12X\n" +
-	"\x0eStorageClasses\x12#.dfs.admin.v1.StorageClassesRequest\x1a!.dfs.admin.v1.StorageClassesReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
+	"\x0eStorageClasses\x12#.dfs.admin.v1.StorageClassesRequest\x1a!.dfs.admin.v1.StorageClassesReply\x12U\n" +
+	"\rOtherPolicies\x12\".dfs.admin.v1.OtherPoliciesRequest\x1a .dfs.admin.v1.OtherPoliciesReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
 
 var (
 	file_classes_proto_rawDescOnce sync.Once
@@ -533,7 +635,7 @@ func file_classes_proto_rawDescGZIP() []byte {
 	return file_classes_proto_rawDescData
 }
 
-var file_classes_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_classes_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_classes_proto_goTypes = []any{
 	(*RenameClassRequest)(nil),    // 0: dfs.admin.v1.RenameClassRequest
 	(*RenameClassReply)(nil),      // 1: dfs.admin.v1.RenameClassReply
@@ -544,25 +646,29 @@ var file_classes_proto_goTypes = []any{
 	(*StorageClass)(nil),          // 6: dfs.admin.v1.StorageClass
 	(*StorageClassesRequest)(nil), // 7: dfs.admin.v1.StorageClassesRequest
 	(*StorageClassesReply)(nil),   // 8: dfs.admin.v1.StorageClassesReply
+	(*OtherPoliciesRequest)(nil),  // 9: dfs.admin.v1.OtherPoliciesRequest
+	(*OtherPoliciesReply)(nil),    // 10: dfs.admin.v1.OtherPoliciesReply
 }
 var file_classes_proto_depIdxs = []int32{
-	3, // 0: dfs.admin.v1.AgingRulesReply.rules:type_name -> dfs.admin.v1.AgingRule
-	6, // 1: dfs.admin.v1.StorageClassesReply.classes:type_name -> dfs.admin.v1.StorageClass
-	0, // 2: dfs.admin.v1.Classes.RenameClass:input_type -> dfs.admin.v1.RenameClassRequest
-	2, // 3: dfs.admin.v1.Classes.SetAging:input_type -> dfs.admin.v1.SetAgingRequest
-	4, // 4: dfs.admin.v1.Classes.AgingRules:input_type -> dfs.admin.v1.AgingRulesRequest
-	6, // 5: dfs.admin.v1.Classes.SetStorageClass:input_type -> dfs.admin.v1.StorageClass
-	7, // 6: dfs.admin.v1.Classes.StorageClasses:input_type -> dfs.admin.v1.StorageClassesRequest
-	1, // 7: dfs.admin.v1.Classes.RenameClass:output_type -> dfs.admin.v1.RenameClassReply
-	3, // 8: dfs.admin.v1.Classes.SetAging:output_type -> dfs.admin.v1.AgingRule
-	5, // 9: dfs.admin.v1.Classes.AgingRules:output_type -> dfs.admin.v1.AgingRulesReply
-	6, // 10: dfs.admin.v1.Classes.SetStorageClass:output_type -> dfs.admin.v1.StorageClass
-	8, // 11: dfs.admin.v1.Classes.StorageClasses:output_type -> dfs.admin.v1.StorageClassesReply
-	7, // [7:12] is the sub-list for method output_type
-	2, // [2:7] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3,  // 0: dfs.admin.v1.AgingRulesReply.rules:type_name -> dfs.admin.v1.AgingRule
+	6,  // 1: dfs.admin.v1.StorageClassesReply.classes:type_name -> dfs.admin.v1.StorageClass
+	0,  // 2: dfs.admin.v1.Classes.RenameClass:input_type -> dfs.admin.v1.RenameClassRequest
+	2,  // 3: dfs.admin.v1.Classes.SetAging:input_type -> dfs.admin.v1.SetAgingRequest
+	4,  // 4: dfs.admin.v1.Classes.AgingRules:input_type -> dfs.admin.v1.AgingRulesRequest
+	6,  // 5: dfs.admin.v1.Classes.SetStorageClass:input_type -> dfs.admin.v1.StorageClass
+	7,  // 6: dfs.admin.v1.Classes.StorageClasses:input_type -> dfs.admin.v1.StorageClassesRequest
+	9,  // 7: dfs.admin.v1.Classes.OtherPolicies:input_type -> dfs.admin.v1.OtherPoliciesRequest
+	1,  // 8: dfs.admin.v1.Classes.RenameClass:output_type -> dfs.admin.v1.RenameClassReply
+	3,  // 9: dfs.admin.v1.Classes.SetAging:output_type -> dfs.admin.v1.AgingRule
+	5,  // 10: dfs.admin.v1.Classes.AgingRules:output_type -> dfs.admin.v1.AgingRulesReply
+	6,  // 11: dfs.admin.v1.Classes.SetStorageClass:output_type -> dfs.admin.v1.StorageClass
+	8,  // 12: dfs.admin.v1.Classes.StorageClasses:output_type -> dfs.admin.v1.StorageClassesReply
+	10, // 13: dfs.admin.v1.Classes.OtherPolicies:output_type -> dfs.admin.v1.OtherPoliciesReply
+	8,  // [8:14] is the sub-list for method output_type
+	2,  // [2:8] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_classes_proto_init() }
@@ -576,7 +682,7 @@ func file_classes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_classes_proto_rawDesc), len(file_classes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	Classes_AgingRules_FullMethodName      = "/dfs.admin.v1.Classes/AgingRules"
 	Classes_SetStorageClass_FullMethodName = "/dfs.admin.v1.Classes/SetStorageClass"
 	Classes_StorageClasses_FullMethodName  = "/dfs.admin.v1.Classes/StorageClasses"
+	Classes_OtherPolicies_FullMethodName   = "/dfs.admin.v1.Classes/OtherPolicies"
 )
 
 // ClassesClient is the client API for Classes service.
@@ -39,6 +40,8 @@ type ClassesClient interface {
 	// SetStorageClass gives a storage class of S3 a policy.
 	SetStorageClass(ctx context.Context, in *StorageClass, opts ...grpc.CallOption) (*StorageClass, error)
 	StorageClasses(ctx context.Context, in *StorageClassesRequest, opts ...grpc.CallOption) (*StorageClassesReply, error)
+	// OtherPolicies lists the folders of a tree that lack a policy, as of one moment.
+	OtherPolicies(ctx context.Context, in *OtherPoliciesRequest, opts ...grpc.CallOption) (*OtherPoliciesReply, error)
 }
 
 type classesClient struct {
@@ -99,6 +102,16 @@ func (c *classesClient) StorageClasses(ctx context.Context, in *StorageClassesRe
 	return out, nil
 }
 
+func (c *classesClient) OtherPolicies(ctx context.Context, in *OtherPoliciesRequest, opts ...grpc.CallOption) (*OtherPoliciesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OtherPoliciesReply)
+	err := c.cc.Invoke(ctx, Classes_OtherPolicies_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClassesServer is the server API for Classes service.
 // All implementations must embed UnimplementedClassesServer
 // for forward compatibility.
@@ -112,6 +125,8 @@ type ClassesServer interface {
 	// SetStorageClass gives a storage class of S3 a policy.
 	SetStorageClass(context.Context, *StorageClass) (*StorageClass, error)
 	StorageClasses(context.Context, *StorageClassesRequest) (*StorageClassesReply, error)
+	// OtherPolicies lists the folders of a tree that lack a policy, as of one moment.
+	OtherPolicies(context.Context, *OtherPoliciesRequest) (*OtherPoliciesReply, error)
 	mustEmbedUnimplementedClassesServer()
 }
 
@@ -136,6 +151,9 @@ func (UnimplementedClassesServer) SetStorageClass(context.Context, *StorageClass
 }
 func (UnimplementedClassesServer) StorageClasses(context.Context, *StorageClassesRequest) (*StorageClassesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method StorageClasses not implemented")
+}
+func (UnimplementedClassesServer) OtherPolicies(context.Context, *OtherPoliciesRequest) (*OtherPoliciesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method OtherPolicies not implemented")
 }
 func (UnimplementedClassesServer) mustEmbedUnimplementedClassesServer() {}
 func (UnimplementedClassesServer) testEmbeddedByValue()                 {}
@@ -248,6 +266,24 @@ func _Classes_StorageClasses_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Classes_OtherPolicies_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OtherPoliciesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClassesServer).OtherPolicies(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Classes_OtherPolicies_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClassesServer).OtherPolicies(ctx, req.(*OtherPoliciesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Classes_ServiceDesc is the grpc.ServiceDesc for Classes service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -274,6 +310,10 @@ var Classes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StorageClasses",
 			Handler:    _Classes_StorageClasses_Handler,
+		},
+		{
+			MethodName: "OtherPolicies",
+			Handler:    _Classes_OtherPolicies_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -73,7 +73,7 @@ var table = []row{
 	{"meta/history", "meta/keys . object meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/aging", ". object meta proto/metapb"},
-	{"meta/classes", ". placement internal/turn object meta meta/aging meta/duty meta/repair meta/rewrite proto/adminpb internal/text"},
+	{"meta/classes", ". meta/query placement internal/turn object meta meta/aging meta/duty meta/repair meta/rewrite proto/adminpb internal/text"},
 	{"meta/rewrite", ". object meta/versions meta/guard meta/aging meta/errand proto/metapb rpc internal/text internal/redundancy meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
 	{"meta/certs", ". meta/duty meta/guard auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/objects", ". meta/row meta/keys object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
