@@ -164,6 +164,18 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	if err != nil {
 		return nil, nil, err
 	}
+	check := func(m member) error {
+		aged, err := agedLayouts(c.calendar(), v, c.rules, m)
+		if err != nil {
+			return err
+		}
+		return v.EachExtentOf(m.ino, func(e dfs.Extent) error {
+			if n := len(found); e.Chunk.Layout() != m.layout && !slices.Contains(aged, e.Chunk.Layout()) && (n == 0 || found[n-1].ino != m.ino) {
+				found = append(found, m)
+			}
+			return ctx.Err()
+		})
+	}
 	var folder dfs.Ino // its files follow it
 	err = query.Tree(v, c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
@@ -176,18 +188,11 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 		if err != nil || c.isSkipped(ino) {
 			return err
 		}
-		m := member{ino, attr.Layout, folder}
-		aged, err := agedLayouts(c.calendar(), v, c.rules, m)
-		if err != nil {
-			return err
-		}
-		return v.EachExtentOf(ino, func(e dfs.Extent) error {
-			if n := len(found); e.Chunk.Layout() != attr.Layout && !slices.Contains(aged, e.Chunk.Layout()) && (n == 0 || found[n-1].ino != ino) {
-				found = append(found, m)
-			}
-			return ctx.Err()
-		})
+		return check(member{ino, attr.Layout, folder})
 	})
+	if err == nil && c.now().Layout == 0 {
+		err = c.eachVersion(ctx, v, check)
+	}
 	if errors.Is(err, dfs.ESTALE) { // the top was removed
 		err = nil
 	}
@@ -315,7 +320,7 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 		}
 		return []member{{ino: job.Ino, layout: layout}}, nil
 	}
-	if found, err = c.misplacedVersions(ctx, v); err != nil {
+	if found, _, err = c.misplacedVersions(ctx, v); err != nil {
 		return nil, err
 	}
 	linked := map[dfs.Ino]dfs.Layout{} // files with several names that are as one of their folders says
@@ -349,6 +354,9 @@ func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 	if job.Layout != 0 {
 		k, err := storageOf(c.jobs.group.Node().LocalRead, job.Ino, job.Layout)
 		return k.other, err
+	}
+	if err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) { _, total, err = c.misplacedVersions(ctx, v); return err }); err != nil {
+		return 0, err
 	}
 	linked := map[dfs.Ino]bool{}
 	for places := job.Places; ; {

@@ -13,8 +13,20 @@ import (
 	"dfs/object"
 )
 
-// misplacedVersions is misplaced for the old versions of objects, which no walk meets. Unlike snapshots, they may stay for ever.
-func (c *conversion) misplacedVersions(ctx context.Context, v meta.View) (found []member, _ error) {
+// misplacedVersions is misplaced for the old versions of objects. It also returns their bytes to convert.
+func (c *conversion) misplacedVersions(ctx context.Context, v meta.View) (found []member, bytes uint64, err error) {
+	err = c.eachVersion(ctx, v, func(m member) error {
+		k, err := c.storageOf(readingOf(v), m, m.layout)
+		if !k.as {
+			found, bytes = append(found, m), bytes+k.other
+		}
+		return err
+	})
+	return found, bytes, err
+}
+
+// eachVersion calls fn for the old versions of the job's objects, which no walk meets. Unlike snapshots, they may stay for ever.
+func (c *conversion) eachVersion(ctx context.Context, v meta.View, fn func(member) error) error {
 	top := c.now().Ino
 	buckets, err := versions.Folders(v.Rows)
 	for _, bucket := range buckets {
@@ -27,17 +39,17 @@ func (c *conversion) misplacedVersions(ctx context.Context, v meta.View) (found 
 			for more = len(page) == convertPage; len(page) > 0 && err == nil; page = page[1:] {
 				var m member
 				from = versions.Position(page[0].Key, page[0].Number)
-				if m, err = c.misplacedVersion(v, bucket, page[0]); m.ino != 0 {
-					found = append(found, m)
+				if m, err = c.memberOf(v, bucket, page[0]); m.ino != 0 {
+					err = fn(m)
 				}
 			}
 		}
 	}
-	return found, err
+	return err
 }
 
-// misplacedVersion goes by the folder of the key. If that is gone, nothing says that less redundancy is enough.
-func (c *conversion) misplacedVersion(v meta.View, bucket dfs.Ino, o *row.OldVersion) (none member, _ error) {
+// memberOf goes by the folder of the key. If that is gone, nothing says that less redundancy is enough.
+func (c *conversion) memberOf(v meta.View, bucket dfs.Ino, o *row.OldVersion) (none member, _ error) {
 	if o.Ino == 0 || c.isSkipped(o.Ino) {
 		return none, nil
 	}
@@ -55,9 +67,6 @@ func (c *conversion) misplacedVersion(v meta.View, bucket dfs.Ino, o *row.OldVer
 	m := member{o.Ino, dir.Layout, dir.Ino}
 	if n < len(way.Names()) && m.layout.Parity() < file.Layout.Parity() {
 		m.layout = file.Layout
-	}
-	if k, err := c.storageOf(readingOf(v), m, m.layout); err != nil || k.as {
-		return none, err
 	}
 	return m, nil
 }
