@@ -54,6 +54,8 @@ type Config struct {
 	HangAfter    time.Duration // a disk hangs if an operation takes longer; 0: 10 s
 	FilesMax     int           // fragment files that are open at once; 0: 1024. Open recovers half as many
 	LookInterval time.Duration // between looks at the free space; 0: 1 s
+
+	Replaced func() // is called while a data folder has been exchanged for an older copy, which only the next Open can use
 }
 
 // Store holds the fragments of one server. It is safe for concurrent use.
@@ -140,6 +142,7 @@ func Open(cfg Config) (*Store, error) {
 	interval, limit := cmp.Or(cfg.LookInterval, lookInterval), cmp.Or(cfg.HangAfter, hangAfter)
 	for _, v := range s.volumes { // one loop for each, so that a disk that hangs does not stop the others
 		s.wg.Go(func() { s.every(interval, func() { s.look(v) }) })
+		s.wg.Go(func() { s.every(stampEvery, func() { s.restamp(v, cfg.Replaced) }) })
 	}
 	s.wg.Go(func() { s.every(interval, func() { s.watch(limit) }) })
 	return s, nil

@@ -42,6 +42,9 @@ type volume struct {
 	since   atomic.Int64  // Unix nanoseconds when the disk stopped to work; 0: it works
 	broken  atomic.Bool   // it could not be read at Open, or GiveUp gave it up: it stays out of use until the next Open
 
+	stamp    uint64      // the last one that restamp has written; 0: none
+	replaced atomic.Bool // the folder lacks it
+
 	refusals refusals
 	direct   directWrites
 	backlogs atomic.Int64 // bytes in the backlogs of its fragments
@@ -107,7 +110,7 @@ func foreign(list []disk.Entry) string {
 		switch e.Name {
 		case identityName:
 			return ""
-		case lockName, identityName + ".tmp", identityName + disk.SpareSuffix, "lost+found":
+		case lockName, probeName, stampName, identityName + ".tmp", identityName + disk.SpareSuffix, "lost+found":
 		default:
 			name = e.Name
 		}
@@ -244,7 +247,7 @@ func (v *volume) reserved() uint64 {
 func (v *volume) works() bool { return v.reads() && !v.frozen.Load() && !v.broken.Load() }
 
 // reads reports whether the disk can be read.
-func (v *volume) reads() bool { return !v.failed.Load() && !v.hung.Load() }
+func (v *volume) reads() bool { return !v.failed.Load() && !v.hung.Load() && !v.replaced.Load() }
 
 // take reserves n bytes for an append, or fails with ENOSPC.
 func (v *volume) take(n int64) error {

@@ -103,7 +103,7 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 
 // openStore opens the data folders that have their disks.
 func (s *Server) openStore() (err error) {
-	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, System: s.cfg.SystemDirs, FilesMax: s.cfg.FilesMax, Logger: s.logger}
+	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, System: s.cfg.SystemDirs, FilesMax: s.cfg.FilesMax, Logger: s.logger, Replaced: s.diskBack.Wake}
 	var list *mountList
 	if cfg.Absent = s.hungFolders(); s.cfg.FS == nil {
 		all := machineFolders(s.cfg.Dirs)

@@ -16,8 +16,9 @@ import (
 // data of a disk that is left out is rebuilt at once.
 const startPatience = 40 * time.Second
 
-// ErrDiskBack ends a server that has started without a disk, once that disk answers. The caller starts it again.
-var ErrDiskBack = errors.New("a disk that hung at the start answers now")
+// ErrDiskBack ends a server that has started without a disk, once that disk answers, or whose data folder was rolled back.
+// The caller starts it again.
+var ErrDiskBack = errors.New("a disk that hung at the start answers now, or a data folder was rolled back")
 
 // awaitHungFolders ends the server with ErrDiskBack. The server goes on while a disk in use hangs, because it could not
 // close that one.

@@ -134,7 +134,7 @@ type Server struct {
 	files *rpc.FileServer // only member uses it until that has ended; nil: none
 
 	answered sync.Map  // the data folders whose disks have answered since the start
-	diskBack wait.Kick // one that was left out answers
+	diskBack wait.Kick // see ErrDiskBack
 }
 
 // Start opens the store and begins to serve. It does not wait for masters. ctx limits the start only. The
