@@ -15,6 +15,7 @@ import (
 
 	"dfs/client"
 	"dfs/internal/wait"
+	"dfs/mirror/settings"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
@@ -267,6 +268,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began, r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
+	s.Versioned = len(settings.LostVersions(r.Settings, "/")) > 0
 	if s.Size = max(s.Size+r.grown, 0); r.from == 0 {
 		s.Size = int64(s.Last.GetBytes())
 	}

@@ -135,6 +135,9 @@ func TestBucketWithVersionsIsNamedAndBecomesNoMirror(t *testing.T) {
 		}))
 		check(source.fs.Unlink(t.Context(), root, box.Ino, "old"))
 		target.has(target.now(id).Snapshot, source.tree(0))
+		if !target.copies()[0].State.Versioned {
+			t.Error("only a promotion would tell of the versions")
+		}
 		if note := target.promote(id).Note; !strings.Contains(note, `"/box" has no old versions`) {
 			t.Errorf("the promotion says %q", note)
 		}

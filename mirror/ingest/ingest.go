@@ -56,6 +56,7 @@ type job struct {
 	missing  []string
 	policies bool
 	classes  dfs.Classes // of the source
+	backup   string      // of a restore: its id
 	manifest *manifest
 	limiter  pace.Limiter
 	seed     maphash.Seed
@@ -130,6 +131,11 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		return err
 	}
 	defer lock.Unlock(ctx) // else it ends with the session
+	// A killed restore has filled its target, but still owes it the settings. The slot of the top says so.
+	owed := &dfs.Attr{Ino: j.top.Ino, Mode: dfs.TypeFile}
+	if j.policies = j.policies || j.manifest.has(j.backup, owed); j.policies {
+		j.manifest.add(j.backup, owed)
+	}
 	defer j.showProgress(ctx, from)()
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
 		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders,
@@ -137,6 +143,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Staging: &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:    func(path string, err error) error { j.lose(path, err); return nil },
 	})
+	if err == nil && j.policies {
+		j.manifest.add("done", owed)
+	}
 	return err
 }
 

@@ -331,6 +331,21 @@ func restores(r *rig) {
 	r.sh("rm snapshots/" + restic.ID{1}.String())
 	must(restore())
 
+	killed := r.spec
+	killed.Path, killed.Exclude, killed.At, killed.Rate = []byte("/killed"), nil, time.Time{}, 1
+	ctx, kill := context.WithCancel(r.Context())
+	defer kill()
+	_, err := Restore(ctx, r.fs, killed, nil, func(transfer.Event) {
+		if a, _ := r.fs.Lstat(ctx, "/killed"); a.Size > 0 {
+			kill()
+		}
+	})
+	r.is(errors.Is(err, context.Canceled), true)
+	killed.Rate, killed.NewReaders = 0, true
+	for _, want := range []string{"settings", ""} {
+		r.is(string(must(Restore(r.Context(), r.fs, killed, nil, r.listen())).Settings), want)
+	}
+
 	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
 	r.spec.At, r.spec.Exclude = time.Time{}, nil
 	r.is(r.fs.WriteFile(r.Context(), root, r.at("moved"), []byte(large), 0o644), nil)

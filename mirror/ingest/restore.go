@@ -41,8 +41,11 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 			return Restored{}, err
 		}
 	}
-	j.classes = settings.Classes(b.settings)
+	j.backup, j.classes = b.snapshot.ID.String(), settings.Classes(b.settings)
 	j.policies = j.Settings || !j.targetHasFiles() // old rules could publish newer files, or expire their history
+	if err := j.run(ctx, b); err != nil {
+		return Restored{}, err
+	}
 	for _, why := range settings.LostVersions(b.settings, string(j.Only)) {
 		if j.policies {
 			j.lose(".", why)
@@ -50,8 +53,8 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 			j.note("%v", why)
 		}
 	}
-	if err := j.run(ctx, b); err != nil || j.DryRun || path.Clean("/"+string(j.Only)) != "/" {
-		return Restored{}, err
+	if j.DryRun || path.Clean("/"+string(j.Only)) != "/" {
+		return Restored{}, nil
 	}
 	if !j.policies {
 		if j.Confirmed {

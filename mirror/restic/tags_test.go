@@ -25,8 +25,8 @@ func TestFirstTagsOutliveNewOnes(t *testing.T) {
 	err = errors.Join(err, r.load(ctx, snapshotsDir, s.ID, &f))
 	f.Tags = []string{"keep"}
 	id, saveErr := r.save(ctx, snapshotsDir, f)
-	tags, _, readErr := r.FirstTags(ctx, f.snapshot(id))
-	if err = errors.Join(err, saveErr, readErr); err != nil || !slices.Equal(tags, []string{PrivateTag}) {
+	tags, byDFS, readErr := r.FirstTags(ctx, f.snapshot(id))
+	if err = errors.Join(err, saveErr, readErr); err != nil || !byDFS || !slices.Equal(tags, []string{PrivateTag}) {
 		t.Errorf("%q, %v", tags, err)
 	}
 }

@@ -1667,6 +1667,7 @@ type State struct {
 	OtherExcluded uint64                 `protobuf:"varint,31,opt,name=other_excluded,json=otherExcluded,proto3" json:"other_excluded,omitempty"`    // of a mirror: its snapshots up to this one may be of other patterns
 	Question      State_Question         `protobuf:"varint,32,opt,name=question,proto3,enum=dfs.mirror.v1.State_Question" json:"question,omitempty"` // of the error
 	Unheld        string                 `protobuf:"bytes,33,opt,name=unheld,proto3" json:"unheld,omitempty"`                                        // of a mirror: a storage policy that a folder has not got. It stays until an ACCEPT
+	Versioned     bool                   `protobuf:"varint,34,opt,name=versioned,proto3" json:"versioned,omitempty"`                                 // the source has folders with versioning
 	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1917,6 +1918,13 @@ func (x *State) GetUnheld() string {
 		return x.Unheld
 	}
 	return ""
+}
+
+func (x *State) GetVersioned() bool {
+	if x != nil {
+		return x.Versioned
+	}
+	return false
 }
 
 func (x *State) GetMayOpen() bool {
@@ -3729,7 +3737,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xff\b\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\x9d\t\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3767,7 +3775,8 @@ const file_mirror_proto_rawDesc = "" +
 	"sourcePath\x12%\n" +
 	"\x0eother_excluded\x18\x1f \x01(\x04R\rotherExcluded\x129\n" +
 	"\bquestion\x18  \x01(\x0e2\x1d.dfs.mirror.v1.State.QuestionR\bquestion\x12\x16\n" +
-	"\x06unheld\x18! \x01(\tR\x06unheld\x12\x19\n" +
+	"\x06unheld\x18! \x01(\tR\x06unheld\x12\x1c\n" +
+	"\tversioned\x18\" \x01(\bR\tversioned\x12\x19\n" +
 	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"^\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
