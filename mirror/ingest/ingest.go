@@ -244,7 +244,7 @@ func (j *job) note(format string, args ...any) {
 func (j *job) lose(path string, err error) {
 	j.tell(transfer.Event{Lost: &transfer.Item{Path: []byte(path), Text: err.Error()}})
 	if errors.Is(err, folder.ErrSkip) && !j.unsure.Swap(true) && j.Delete {
-		j.note("--delete removes nothing, because the target may have the last good copy of that: mend or --exclude it, and run this again")
+		j.note("--delete removes nothing, because the target may have the last good copy of that under another name: mend the source, or save that copy and use --exclude")
 	}
 }
 
