@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -107,6 +108,15 @@ type dev struct {
 	ends    []func() error
 
 	gatewayEnded <-chan struct{}
+	host         string // of the clients that end with this process, except for the mount
+}
+
+// ownHost begins dev.host. The rest differs for each run.
+const ownHost = "built-in#"
+
+// isEarlierRun is for Config.Dead. The masters lock their folders, so no earlier run is alive.
+func (d *dev) isEarlierRun(host string) bool {
+	return strings.HasPrefix(host, ownHost) && host != d.host
 }
 
 func (d *dev) onEnd(fn func() error) { d.ends = append(d.ends, fn) }
@@ -139,7 +149,7 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &dev{o: o, logger: logger}
+	d := &dev{o: o, logger: logger, host: ownHost + rand.Text()[:6]}
 	defer func() { err = errors.Join(err, d.end()) }()
 	ctx := cmd.Context()
 	if err := d.startServers(ctx); err != nil {
@@ -199,10 +209,10 @@ func (d *dev) startServers(ctx context.Context) error {
 		cfg := metaserver.Config{
 			Name: name, Dir: filepath.Join(d.o.dir, name), Listen: addr, GossipListen: "127.0.0.1:0", PageListen: "127.0.0.1:0",
 			Expected: len(addrs), Version: cli.Version(), Logger: d.logger.With("node", name),
-			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile,
+			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile, Dead: d.isEarlierRun, OneServer: d.o.serve != nil && d.o.chunks == 1,
 		}
 		cfg.Mover = func(ctx context.Context, masters []string) (metaserver.Mover, error) {
-			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
+			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Host: d.host, Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
 			return client.Packer{FS: fs}, err
 		}
 		if i > 0 {

@@ -44,7 +44,7 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.Command(program, "--masters", g.Masters, "--listen", addrs[0], "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
+	cmd := exec.Command(program, "--masters", g.Masters, "--listen", addrs[0], "--host", d.host, "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
 	if d.o.serve != nil {
 		cmd.Env = append(d.o.serve.gatewayDefaults(), os.Environ()...)
 	}

@@ -21,6 +21,7 @@ import (
 	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
 )
 
@@ -43,6 +44,9 @@ root nor FUSE. It keeps one copy of the data, so the loss of that disk loses it.
 DFS_ACCESS_KEY and DFS_SECRET_KEY give the key for all files. MINIO_ROOT_USER, MINIO_ROOT_PASSWORD
 and MINIO_DEFAULT_BUCKETS work too. With _FILE behind its name, a variable of the key names a file
 with the value. Without a key, the first start makes one. DIR/s3.env has it.
+
+In --buckets, NAME:download lets everybody list and read a new bucket, NAME:upload lets them
+write and delete, and NAME:public does both. A bucket that exists keeps its policy.
 
 The gateway speaks plain HTTP, allows all origins, and drops slashes at the beginning of keys.
 It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGINS.`,
@@ -99,9 +103,12 @@ func (s *serveOptions) readVariables() (err error) {
 	if err == nil && s.id+s.secret != "" && (len(s.id) < 3 || len(s.secret) < 8) {
 		return cli.Usagef("a key needs DFS_ACCESS_KEY with at least 3 characters, and DFS_SECRET_KEY with at least 8")
 	}
-	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ' ' })
-	for _, name := range s.buckets {
-		if !object.IsBucketName(name) {
+	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ';' || c == ' ' })
+	for _, text := range s.buckets {
+		name, access, _ := strings.Cut(text, ":")
+		if _, known := policy.Anonymous(name, access); !known {
+			return cli.Usagef("%q: want NAME, or NAME:ACCESS with none, download, upload or public", text)
+		} else if !object.IsBucketName(name) {
 			return cli.Usagef("%q: the name of a bucket has %s", name, object.BucketRule)
 		}
 	}
@@ -124,29 +131,41 @@ func (s *serveOptions) url() string {
 
 // gatewayDefaults are those of MinIO. The variables of the user come later, and win.
 func (s *serveOptions) gatewayDefaults() []string {
-	return []string{fmt.Sprint("DFS_PLAIN_HTTP=", !s.secure()), "DFS_CORS_ORIGINS=*", "DFS_TRIM_SLASHES=true"}
+	host, _, _ := net.SplitHostPort(s.listen)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host, _ = os.Hostname()
+	}
+	return []string{"DFS_ADVERTISE=" + cmp.Or(host, "localhost"), fmt.Sprint("DFS_PLAIN_HTTP=", !s.secure()), "DFS_CORS_ORIGINS=*", "DFS_TRIM_SLASHES=true"}
 }
 
 // prepareBuckets gives a single chunk server a policy that it can meet, and makes the missing buckets as the key would.
 func (d *dev) prepareBuckets(ctx context.Context, g *global, key *metapb.AccessKey) (err error) {
-	c, err := client.Dial(ctx, client.Config{Masters: d.masters, Mountpoint: "dfs serve", OpTimeout: d.o.opTimeout, Logger: d.logger})
+	c, err := client.Dial(ctx, client.Config{Masters: d.masters, Host: d.host, Mountpoint: "dfs serve", OpTimeout: d.o.opTimeout, Logger: d.logger})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if one, _ := dfs.Copies(1); d.o.chunks == 1 {
+	status, err := g.fetchStatus(ctx)
+	if err != nil {
+		return err
+	}
+	if one, _ := dfs.Copies(1); len(status.Servers) == 1 {
 		if err := c.SetPolicy(ctx, dfs.Cred{}, dfs.RootIno, one); err != nil {
 			return err
 		}
 	}
 	have, err := g.Buckets(ctx)
-	for _, name := range d.o.serve.buckets {
+	for _, text := range d.o.serve.buckets {
+		name, access, _ := strings.Cut(text, ":")
 		if err != nil || slices.ContainsFunc(have, func(b *metapb.Bucket) bool { return b.Name == name }) {
 			continue
 		}
 		b := &metapb.Bucket{
 			Name: name, Path: []byte("/" + name), Settings: map[string][]byte{object.OwnerSetting: []byte(key.Id)},
 			Owner: &metapb.Actor{Cred: &metapb.Cred{}, Umask: 0o022, Path: []byte("/")},
+		}
+		if rules, _ := policy.Anonymous(name, access); rules != nil {
+			b.Settings[object.PolicySetting] = rules
 		}
 		if err = cmp.Or(files.As(ctx, c, dfs.Cred{}).MkdirAll(name, 0o755), c.Sync(ctx)); err == nil {
 			err = g.putBucket(ctx, "", &metapb.PutBucketRequest{Bucket: b})

@@ -33,11 +33,16 @@ func (kp *Keeper) setGivenUp(ctx context.Context, m *dfs.ClusterMap, list []dfs.
 	if slices.Equal(list, GivenUp(m)) {
 		return nil
 	}
+	return kp.group.Failure(kp.group.Carry(ctx, GiveUp(list...)))
+}
+
+// GiveUp returns the command that sets the result of GivenUp.
+func GiveUp(list ...dfs.Layout) meta.Op {
 	var words []string
 	for _, l := range list {
 		words = append(words, fmt.Sprint(uint16(l)))
 	}
-	return kp.group.Failure(kp.group.Carry(ctx, &meta.SetConfig{Name: givenUpSetting, Value: strings.Join(words, " ")}))
+	return &meta.SetConfig{Name: givenUpSetting, Value: strings.Join(words, " ")}
 }
 
 // HasChunks reports whether any chunk has a layout.

@@ -9,6 +9,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/masterdir"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 )
 
@@ -111,6 +112,9 @@ func foundingOps(s *Server, v meta.View) (ops []meta.Op, err error) {
 	}
 	if s.cfg.NoLegacy && c.Level >= meta.TrustLevel {
 		ops = append(ops, &meta.SetConfig{Name: "any-storage-class", Value: "off"}) // it is on by default, so that an upgrade fails no upload
+	}
+	if s.cfg.OneServer {
+		ops = append(ops, repair.GiveUp(dfs.DefaultLayout))
 	}
 	if c.SnapshotEvery > 0 {
 		set("snapshot-every", c.SnapshotEvery)

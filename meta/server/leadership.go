@@ -192,6 +192,12 @@ func (l *leadership) takeOver() error {
 	}
 	l.setOwners(owners...)
 	l.leases.BeginGrace(sessions)
+	for _, session := range sessions {
+		if s.cfg.Dead != nil && s.cfg.Dead(session.Host) {
+			done := l.leases.Ending(session.ID)
+			l.Go(func() { l.endSession(session.ID, done, "its process has ended") })
+		}
+	}
 	return s.group.LookAtMap() // whom the cluster lets in must count from the first request on
 }
 

@@ -80,12 +80,17 @@ type Config struct {
 
 	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
 	NoLegacy      bool          // a new cluster begins with the settings off that only serve scripts for 0.3.0
+	OneServer     bool          // a new cluster gets another policy before its first file, so it never needs the default
 	FormatLevel   uint32        // of the new cluster, with Bootstrap; 0: meta.BaseLevel
 
 	Security Security    // of the new cluster, with Bootstrap
 	Token    *auth.Token // of the cluster to join; nil: none
 	// ReadFile reads the file with an admin's certificate that another master on this machine names; nil: none is read.
 	ReadFile func(name string) ([]byte, error)
+
+	// Dead reports whether all clients with this name of a host have ended for certain. A new leader does not wait for their
+	// leases. It may be nil.
+	Dead func(host string) bool
 
 	// Mover makes a client that moves bytes for jobs, while this master leads. With nil, the master does no such
 	// jobs.

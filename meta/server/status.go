@@ -86,7 +86,13 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		x.StoredBytes = stored[dfs.NodeID(x.Id)]
 	}
 	addSpace(out, &snap, l.keeper.State().Usage)
-	out.Groups = slices.Clone(groups.ByLayout)
+	gone := func(l dfs.Layout) bool { return snap.unused[l] && slices.Contains(repair.GivenUp(snap.m), l) } // no folder has it either
+	snap.layouts = slices.DeleteFunc(snap.layouts, gone)
+	for _, g := range groups.ByLayout {
+		if !gone(dfs.Layout(g.Layout)) {
+			out.Groups = append(out.Groups, g)
+		}
+	}
 	l.addSessions(out, &snap)
 	l.addWork(out)
 	snap.unchecked = l.keeper.Unchecked(snap.m)

@@ -247,7 +247,7 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	ready := func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }
 	start := func(secret string) (c *s3client.Client, kill func()) {
 		cmd := exec.Command(program, "serve", "--dir", dir, "--listen", addrs[0])
-		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one,two"}, t.Output()
+		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one:download,two"}, t.Output()
 		must(t, cmd.Start())
 		kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 		t.Cleanup(kill)
@@ -258,9 +258,24 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	must(t, first.Put("one//avatars/1", []byte("text")))
 	_, err = first.Do(io.Discard, http.MethodOptions, "two/k", nil, "Origin", "http://page.test", "Access-Control-Request-Method", "PUT")
 	must(t, err)
+	nobody := s3client.New(first.URL, "", "")
+	if _, err := nobody.Get("one/avatars/1"); err != nil || nobody.Put("one/k", nil) == nil {
+		t.Errorf("want a bucket that all can only read: %v", err)
+	}
+	admin := func(verb string) string {
+		return command(t, dir, "sh", "-c", "$0 --masters $(cat masters) "+verb+" || true", program)
+	}
+	if text := admin("status"); strings.Contains(text, "copies=3") || !strings.Contains(text, "copies=1") {
+		t.Error(text)
+	}
 	if kill(); ready() == nil {
 		t.Error("the health check passes without a server")
 	}
+	_, kill = start("it's a secret")
+	if text := admin("clients list"); strings.Count(text, "http://") != 1 { // else the start has waited for the leases of the old one
+		t.Errorf("want only the new gateway: %s", text)
+	}
+	kill()
 	second, kill := start(s3Secret)
 	if text, err := second.Get("one/avatars/1"); string(text) != "text" || first.Put("two/k", nil) == nil {
 		t.Errorf("after a restart with a new secret: %q, %v", text, err)
