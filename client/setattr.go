@@ -269,6 +269,12 @@ func (in *inode) flushBefore(ctx context.Context, size int64) error {
 		if !pending {
 			return nil
 		}
+		if size == 0 && in.fs.Rules()&dfs.RuleQuotas != 0 { // the leader refuses if an old version of S3 does not fit
+			in.fs.app.Push()
+			short, cancel := context.WithTimeout(ctx, uncoveredWait)
+			_ = in.file.Wait(short, seq) // await reports it
+			cancel()
+		}
 		if size == 0 {
 			in.file.Discard(errDiscarded) // so that a program can empty a full disk
 		}

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"errors"
-	"fmt"
 
 	"dfs"
 	"dfs/meta/row"
@@ -14,7 +13,7 @@ func (v View) AreaRow(folder dfs.Ino) (*row.Area, error) {
 }
 
 // PutArea makes a folder an area, or numbers inodes in it. It skips names that lead to another inode by now, and inodes
-// that another area has. Done says that all is numbered.
+// that another area has. An old version of an object has no name. Done says that all is numbered.
 type PutArea struct {
 	Ino     dfs.Ino
 	Entries []Entrance
@@ -146,11 +145,11 @@ func (tx *tx) number(folder dfs.Ino, a *row.Area, e Entrance) error {
 	if err != nil {
 		return err
 	}
-	if i := b.Find(e.Name); i < 0 || b.List[i].Ino != e.Ino {
+	if i := b.Find(e.Name); e.Name != "" && (i < 0 || b.List[i].Ino != e.Ino) {
 		return nil
 	}
 	in, err := tx.inode(e.Ino)
-	if err != nil || in == nil {
+	if err != nil || in == nil || e.Name == "" && !in.IsOldVersion() {
 		return err
 	}
 	if in.Area == in.Ino { // an area within this one
@@ -162,14 +161,14 @@ func (tx *tx) number(folder dfs.Ino, a *row.Area, e Entrance) error {
 		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(row.Key1(row.KindArea, uint64(in.Ino)), inner.Encode(nil)))
 	}
 	if in.Area == a.Above {
-		a.Whole = a.Whole && (in.IsDir() || in.Nlink == 1)
+		a.Whole = a.Whole && (in.IsDir() || in.Nlink <= 1)
 		enterArea(in, folder)
 	}
 	return nil
 }
 
-// outer returns the area of the folder that an inode is in.
-func (v View) outer(in *row.Inode) (dfs.Ino, error) {
+// Outer returns the area of the folder that an inode is in.
+func (v View) Outer(in *row.Inode) (dfs.Ino, error) {
 	if in.Area != in.Ino {
 		return in.Area, nil
 	}
@@ -192,7 +191,7 @@ func (tx *tx) mayMove(in, from, to *row.Inode) error {
 			return err
 		}
 	}
-	own, err := tx.v.outer(in)
+	own, err := tx.v.Outer(in)
 	if err != nil || own == to.Area {
 		return err
 	}
@@ -301,87 +300,4 @@ func (v View) OpenAreas() (list []dfs.Ino, err error) {
 		return true, err
 	})
 	return list, err
-}
-
-// Unnumbered lists at most limit names in an area whose inodes have the number of the area above.
-func (v View) Unnumbered(folder dfs.Ino, limit int) (list []Entrance, err error) {
-	a, err := v.AreaRow(folder)
-	if err != nil || a == nil {
-		return nil, err
-	}
-	err = v.walkArea(folder, func(dir dfs.Ino, name string, in *row.Inode) (bool, error) {
-		outer, err := v.outer(in)
-		if err == nil && outer == a.Above {
-			list = append(list, Entrance{Folder: dir, Name: name, Ino: in.Ino})
-		}
-		return len(list) < limit, err
-	})
-	return list, err
-}
-
-// EachPacked calls fn for the extents of an area's files that may share their record with other files, until fn fails.
-func (v View) EachPacked(folder dfs.Ino, fn func(dfs.FileExtent) error) error {
-	return v.walkArea(folder, func(_ dfs.Ino, _ string, in *row.Inode) (bool, error) {
-		if !in.IsFile() || in.Area != folder {
-			return true, nil
-		}
-		return true, v.EachPackedOf(in.Ino, folder, fn)
-	})
-}
-
-// EachPackedOf is EachPacked for one file of the area.
-func (v View) EachPackedOf(file, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
-	return v.EachExtentOf(file, func(e dfs.Extent) error {
-		if e.Start == 0 && e.Len == e.RecordLen {
-			return nil
-		}
-		return fn(dfs.FileExtent{Ino: file, Extent: e, Area: folder})
-	})
-}
-
-// walkArea calls fn for each name in an area, until it returns false. A folder comes before what it contains. The walk
-// leaves out what areas within this one contain.
-func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) (more bool, err error)) error {
-	todo := []dfs.Ino{folder}
-	removals, err := v.Removals()
-	if err != nil {
-		return err
-	}
-	for _, j := range removals { // their rests come back
-		if top, err := v.InodeRow(j.Top); err != nil {
-			return err
-		} else if top != nil && top.Area == folder && top.Ino != folder {
-			todo = append(todo, top.Ino)
-		}
-	}
-	for more := true; len(todo) > 0 && more; {
-		dir := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
-		err := v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
-			names, err := row.DecodeDentries(b)
-			if err != nil {
-				return false, err
-			}
-			for _, e := range names {
-				in, err := v.InodeRow(e.Ino)
-				if err == nil && in == nil {
-					err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
-				}
-				if err != nil {
-					return false, err
-				}
-				if more, err = fn(dir, e.Name, in); err != nil || !more {
-					return false, err
-				}
-				if in.IsDir() && in.Area != in.Ino {
-					todo = append(todo, in.Ino)
-				}
-			}
-			return true, nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

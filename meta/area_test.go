@@ -14,7 +14,7 @@ import (
 // areaStep numbers some of what an area contains, as the leader does it. It reports whether the area is done.
 func areaStep(b *bench, folder dfs.Ino, most int) (done bool) {
 	b.t.Helper()
-	found, err := b.view().Unnumbered(folder, most)
+	found, err := query.Unnumbered(b.view(), folder, most)
 	if err != nil {
 		b.t.Fatalf("%v", err)
 	}

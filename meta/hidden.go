@@ -2,7 +2,6 @@ package meta
 
 import (
 	"errors"
-	"strings"
 
 	"dfs"
 	"dfs/meta/row"
@@ -166,7 +165,7 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	s, err := pick(list, name)
+	s, err := PickSnapshot(list, name)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -231,37 +230,4 @@ func (v View) snapshotEntries(folder *row.Inode, cookie uint64) (all []dfs.Entry
 		}
 	}
 	return all, err
-}
-
-// SnapshotWith finds a snapshot by its name or a time, among those that may have a path below a folder. It returns the first
-// folder on that path that the snapshot has, and the rest of the path. So it also finds the snapshots of a removed folder.
-func (v View) SnapshotWith(folder dfs.Ino, name, below string) (top dfs.Attr, rest string, err error) {
-	if _, err := v.ExistingInode(folder); err != nil {
-		return top, "", err
-	}
-	all := v.Within(0)
-	p, err := all.TargetOf(folder, below)
-	if err != nil {
-		return top, "", err
-	}
-	list, err := all.SnapshotsFor(p)
-	if err != nil {
-		return top, "", err
-	}
-	s, err := pick(list, name)
-	if err != nil {
-		return top, "", err
-	}
-	if s.Area == 0 {
-		top, err = v.GetAttr(folder.In(s.Slot()))
-		return top, below, err
-	}
-	names := p.Names()
-	for i := range len(names) + 1 {
-		if top, err = all.Then(s.Number, p.Prefix(i)); err == nil {
-			top, err = v.GetAttr(top.Ino.In(s.Slot()))
-			return top, "/" + strings.Join(names[i:], "/"), err
-		}
-	}
-	return top, "", err
 }

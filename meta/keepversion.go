@@ -41,7 +41,7 @@ func (tx *tx) markVacated() error {
 		found, err := (&KeyReader{V: tx.v, Inode: tx.anyInode}).occupants(x.dir, x.part)
 		newest, rowErr := x.Newest(1)
 		if err = cmp.Or(err, rowErr); err == nil && (found.object == nil || found.object.IsDir()) && len(newest) > 0 && newest[0].Ino != 0 {
-			_, err = tx.addMarker(x.Key)
+			_, err = tx.addMarker(x.Key, x.dir)
 		}
 		if err != nil {
 			return err
@@ -50,12 +50,25 @@ func (tx *tx) markVacated() error {
 	return nil
 }
 
-func (tx *tx) addMarker(k *versions.Key) (_ Reply, err error) {
-	o := &row.OldVersion{UID: tx.c.Cred.UID}
-	if k.Status == object.Suspended {
+// newMarker returns the inode for a delete marker, without a number. dir is the deepest folder of the key.
+func (tx *tx) newMarker(dir *row.Inode) *row.Inode {
+	in := tx.newInode(0, dfs.TypeFile)
+	in.Layout, in.Area, in.Nlink = dir.Layout, dir.Area, 0
+	inheritGroup(in, dir, &tx.c.Cred)
+	return in
+}
+
+func (tx *tx) addMarker(k *versions.Key, dir *row.Inode) (_ Reply, err error) {
+	in := tx.newMarker(dir)
+	if in.Ino, err = tx.nextIno(); err != nil {
+		return Reply{}, err
+	}
+	o := &row.OldVersion{UID: in.UID, Marker: in.Ino}
+	if tx.created(in); k.Status == object.Suspended {
 		o.ID, err = object.NullVersion, tx.dropNull(k, false)
 	}
 	err = cmp.Or(err, k.Push(tx.t, o, tx.c.Time))
+	in.S3.Versions = row.VersionMarks{Bucket: k.Bucket, Key: k.Text, ID: o.ID}
 	return Reply{Copied: uint64(o.ID | object.MarkerBit)}, err
 }
 
@@ -68,7 +81,12 @@ func (tx *tx) dropNull(k *versions.Key, adds bool) error {
 	} else if p.In != nil && (adds || !k.Owns(p.In, tx.c.Cred.UID)) {
 		return k.Rename(tx.t, &p, tx.newVersionID(p.In))
 	}
-	return cmp.Or(k.Drop(tx.t, p.Old), tx.freeVersion(p.In))
+	return tx.dropVersion(k, p.Old)
+}
+
+func (tx *tx) dropVersion(k *versions.Key, o *row.OldVersion) error {
+	in, err := tx.anyInode(cmp.Or(o.Ino, o.Marker))
+	return cmp.Or(err, k.Drop(tx.t, o), tx.freeVersion(in))
 }
 
 // freeVersion makes an old version an orphan. It may be nil.
@@ -167,8 +185,9 @@ func (tx *tx) keepBytes(in *row.Inode, all bool) (err error) {
 }
 
 // keepNamed comes before a file gets another name. A restore only renames the copy that it has just made.
-func (tx *tx) keepNamed(in *row.Inode) error {
-	if !versions.IsSettled(in) || tx.tally == nil && in.S3.Versions.ID == 0 {
+// Outside of buckets with versions, mounts change names in memory, where no quota can refuse a copy. There only a lock needs one.
+func (tx *tx) keepNamed(in *row.Inode, versioned bool) error {
+	if !versions.IsSettled(in) || !versioned && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
 		return nil
 	}
 	return tx.keepVersion(in)
@@ -182,7 +201,7 @@ func (tx *tx) keepLabels(in *row.Inode, name string) error {
 	return tx.keepVersion(in)
 }
 
-// enterVersions follows a new name. A folder takes the mark of its parent. An object from elsewhere must not be a second null version.
+// enterVersions follows a new name. A folder takes the mark of its parent. An object from elsewhere must not bring an id that the key has had.
 func (tx *tx) enterVersions(in, dir *row.Inode) {
 	m, bucket := &in.S3.Versions, dir.S3.Versions.Bucket
 	if in.IsDir() && m.Bucket != in.Ino && !in.S3.Uploads {
@@ -192,22 +211,8 @@ func (tx *tx) enterVersions(in, dir *row.Inode) {
 	}
 	switch tx.c.Op.(type) {
 	case *Rename, *Link, *Untrash:
-		if bucket != 0 && m.ID <= object.NullVersion && versions.IsSettled(in) {
+		if bucket != 0 && versions.IsSettled(in) {
 			m.ID = tx.newVersionID(in)
 		}
 	}
-}
-
-// mayCopy refuses a client's change that copies a version, while a quota is exceeded. No grant covers such copies.
-func (tx *tx) mayCopy(in *row.Inode, copies bool) error {
-	if !copies || tx.tally == nil {
-		return nil
-	}
-	ids, err := tx.v.QuotaIDs(in.Account())
-	for _, id := range ids {
-		if q, err := tx.v.Quota(id); err != nil || q != nil && min(q.Room(tx.c.Time).Bytes, q.Room(tx.c.Time).Files) < 0 {
-			return orVerdict(err, dfs.EDQUOT)
-		}
-	}
-	return err
 }

@@ -32,7 +32,7 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 	if in == nil {
 		return Reply{}, dfs.ENOENT
 	}
-	if err := cmp.Or(tx.mayAdd(parent, b), tx.mayOutdo(parent, o.Name, in.Mode), tx.mayCopy(in, parent.S3.Versions.Bucket != 0 && in.Nlink > 0)); err != nil {
+	if err := cmp.Or(tx.mayAdd(parent, b), tx.mayOutdo(parent, o.Name, in.Mode), tx.mayName(in, parent.S3.Versions.Bucket != 0)); err != nil {
 		return Reply{}, err
 	}
 	switch {
@@ -52,7 +52,7 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	if err := tx.keepNamed(in); err != nil {
+	if err := tx.keepNamed(in, parent.S3.Versions.Bucket != 0); err != nil {
 		return Reply{}, err
 	}
 	in.Nlink++

@@ -30,6 +30,7 @@ type Publish struct {
 	// The command fails with ESTALE if the key has another file or other bytes.
 	Keeps uint64
 	Lock  object.Lock
+	Parts []Entrance // of the upload that it completes. They go, so that no quota counts their bytes twice
 }
 
 // publishing is what a Publish replaces.
@@ -120,7 +121,7 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	p, err := r.planPublish(w.Dir, &w.Spot, &o.If)
-	if err != nil {
+	if err = cmp.Or(err, tx.mayUnlink(p.object, w.Dir)); err != nil {
 		return Reply{}, err
 	}
 	var k *versions.Key
@@ -180,7 +181,25 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	in.NewBytes()
-	return o.stamp(tx, k, in)
+	rep, err := o.stamp(tx, k, in)
+	return rep, cmp.Or(err, o.dropParts(tx, r))
+}
+
+func (o *Publish) dropParts(tx *tx, r *KeyReader) error {
+	for _, e := range o.Parts {
+		dir, err := tx.inode(e.Folder)
+		if dir == nil || !dir.S3.Uploads {
+			return FailureOf(err)
+		}
+		in, err := r.Named(dir, e.Name)
+		if in != nil && in.Ino == e.Ino && in.Nlink == 1 && !IsProtected(in) && !IsProtected(dir) {
+			in.Expired, err = true, tx.dropKeys(dir, occupant{e.Name, in})
+		}
+		if err = FailureOf(err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // relabel replaces what S3 has said of a file. The file keeps its owner, and mounts that have it open go on writing to it.
@@ -192,6 +211,9 @@ func (o *Publish) relabel(tx *tx, k *versions.Key, in *row.Inode) (Reply, error)
 		if err := tx.v.May(in, &tx.c.Cred, MayWrite); err != nil {
 			return Reply{}, err
 		}
+	}
+	if err := tx.mayKeep(in, 0); err != nil {
+		return Reply{}, err
 	}
 	if err := cmp.Or(tx.keepVersion(in), tx.dropObjectXattrs(in)); err != nil {
 		return Reply{}, err

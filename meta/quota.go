@@ -12,7 +12,7 @@ import (
 	"dfs/meta/row"
 )
 
-// This file counts the use of quotas. The state refuses nothing for a quota, so no acknowledged byte is lost. The leader
+// This file counts the use of quotas. The state refuses no write for a quota, so no acknowledged byte is lost. The leader
 // and the mounts hold the limits: see docs/internals/quotas.md.
 
 // Quota finds a quota; nil when there is none.

@@ -62,8 +62,10 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 // leave keeps the version of S3 that a file is under its old name.
 func (r *renaming) leave(in, dir *row.Inode, name string) error {
 	_, err := r.tx.vacate(in, dir, name)
-	return cmp.Or(err, r.tx.keepNamed(in))
+	return cmp.Or(err, r.tx.keepNamed(in, r.versioned()))
 }
+
+func (r *renaming) versioned() bool { return r.from.S3.Versions.Bucket|r.to.S3.Versions.Bucket != 0 }
 
 func (r *renaming) names() error {
 	const known = dfs.RenameNoReplace | dfs.RenameExchange | dfs.RenameWhiteout
@@ -220,7 +222,7 @@ func (r *renaming) allowed() error {
 		return dfs.ENOTEMPTY
 	}
 	if err := cmp.Or(versions.MayRemoveFolder(r.tx.t, r.target), versions.MayMove(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode),
-		r.tx.mayCopy(r.source, versions.Copies(r.source, r.from, true)), r.tx.mayCopy(r.target, versions.Copies(r.target, r.to, exchange))); err != nil {
+		r.tx.mayName(r.source, r.versioned()), r.tx.mayName(r.target, exchange && r.versioned()), r.tx.mayUnlink(r.target, r.to)); err != nil {
 		return err
 	}
 	if exchange {

@@ -19,6 +19,11 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	if !o.changes() {
 		return tx.attr(in), nil
 	}
+	if o.Size != nil && *o.Size == 0 && in.Size > 0 {
+		if err := tx.mayKeep(in, in.Alloc); err != nil {
+			return Reply{}, err
+		}
+	}
 	if o.Size != nil && *o.Size != in.Size {
 		err = tx.keepBytes(in, *o.Size == 0)
 	} else if o.Size != nil || o.Mtime != nil || o.MtimeNow {

@@ -70,14 +70,14 @@ func (v View) SnapshotNamed(name string) (Snapshot, error) {
 	if err != nil {
 		return Snapshot{}, err
 	}
-	return pick(list, name)
+	return PickSnapshot(list, name)
 }
 
 // MirrorAuthor is who has created the snapshots at the target of a mirror.
 const MirrorAuthor = "dfs mirror"
 
-// pick is SnapshotNamed for a list.
-func pick(list []Snapshot, name string) (Snapshot, error) {
+// PickSnapshot is SnapshotNamed for a list.
+func PickSnapshot(list []Snapshot, name string) (Snapshot, error) {
 	if i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name }); i >= 0 {
 		return list[i], nil
 	}

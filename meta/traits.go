@@ -337,7 +337,7 @@ func (o *Publish) traits(f *Footprint) Traits {
 	for _, x := range o.Xattrs {
 		n += 12 + len(x.Name) + len(x.Value)
 	}
-	return Traits{Level: max(ObjectLevel, levelIf(o.Lock != object.Lock{}, TrustLevel)), Bytes: n}
+	return Traits{Level: max(ObjectLevel, levelIf(o.Lock != object.Lock{} || len(o.Parts) > 0, TrustLevel)), Bytes: n + (&Prune{Entries: o.Parts}).traits(f).Bytes}
 }
 
 func (o *Unpublish) traits(f *Footprint) Traits {

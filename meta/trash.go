@@ -337,7 +337,7 @@ func (tx *tx) untrash(in *row.Inode, folder dfs.Ino, name string, home, replaces
 	if err != nil {
 		return Reply{}, err
 	}
-	switch own, err := tx.v.outer(in); {
+	switch own, err := tx.v.Outer(in); {
 	case err != nil:
 		return Reply{}, err
 	case own == parent.Area:

@@ -274,7 +274,7 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 	if err != nil {
 		return err
 	}
-	if area, err := tx.v.outer(top); err != nil || area != dir.Area && !o.Shelter || whole && top.IsDir() && top.S3.Versions.Bucket != dir.S3.Versions.Bucket {
+	if area, err := tx.v.Outer(top); err != nil || area != dir.Area && !o.Shelter || whole && top.IsDir() && top.S3.Versions.Bucket != dir.S3.Versions.Bucket {
 		return orVerdict(err, dfs.EXDEV)
 	}
 	name := o.Name
@@ -315,7 +315,7 @@ func (v View) Home(j *TreeJob) (dfs.Ino, error) {
 	if err != nil || top == nil {
 		return j.Folder, err
 	}
-	area, err := v.outer(top)
+	area, err := v.Outer(top)
 	if err != nil {
 		return 0, err
 	}

@@ -6,7 +6,6 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
-	"dfs/meta/versions"
 )
 
 func (o *Unlink) apply(tx *tx) (Reply, error) {
@@ -53,7 +52,7 @@ func (tx *tx) victim(parent dfs.Ino, name string) (victim, error) {
 	if v.in, err = tx.entryInode(v.b.List[v.i]); err != nil {
 		return victim{}, err
 	}
-	return v, cmp.Or(tx.v.mayRemove(&tx.c.Cred, dir, v.in), tx.mayCopy(v.in, versions.Copies(v.in, dir, false)))
+	return v, cmp.Or(tx.v.mayRemove(&tx.c.Cred, dir, v.in), tx.mayUnlink(v.in, dir))
 }
 
 // remove removes the name.

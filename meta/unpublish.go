@@ -38,14 +38,16 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	case k == nil, object.IsFolder(k.Text) && (current == nil || current.IsDir()):
 		return Reply{}, o.removeKey(tx, r, &w)
 	case current != nil, o.If != object.Condition{}:
-		err = o.removeKey(tx, r, &w)
-	default:
-		err = r.May(w.Dir, MayWrite|MayExec)
+		if err = tx.mayUnlink(current, w.Dir); err == nil {
+			err = o.removeKey(tx, r, &w)
+		}
+	default: // only the marker that hides an object may exceed a quota
+		err = cmp.Or(r.May(w.Dir, MayWrite|MayExec), tx.needRoom(tx.newMarker(w.Dir), dfs.Use{Files: 1}))
 	}
 	if tx.vacated = nil; err != nil {
 		return Reply{}, err
 	}
-	return tx.addMarker(k)
+	return tx.addMarker(k, w.Dir)
 }
 
 func (o *Unpublish) removeKey(tx *tx, r *KeyReader, w *Way) error {

@@ -96,7 +96,7 @@ func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key,
 		err = o.removeKey(tx, r, w)
 	}
 	if err == nil && p.Old != nil {
-		err = cmp.Or(k.Drop(tx.t, p.Old), tx.freeVersion(p.In))
+		err = tx.dropVersion(k, p.Old)
 	}
 	return rep, err
 }
@@ -105,7 +105,7 @@ func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key,
 func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked *versions.Picked) error {
 	p, err := r.planPublish(w.Dir, &w.Spot, &object.Condition{})
 	in, rowErr := tx.stale(picked.Next.Ino)
-	if err = cmp.Or(err, rowErr); err != nil || in.Ino != o.Next {
+	if err = cmp.Or(err, rowErr, k.ReadNotes()); err != nil || in.Ino != o.Next {
 		return orVerdict(err, object.Moved)
 	} else if !k.Admits(picked.Next, r.Cred.UID) {
 		return dfs.EACCES
@@ -153,7 +153,10 @@ func (o *Amend) apply(tx *tx) (Reply, error) {
 		err = tx.v.May(p.In, r.Cred, MayWrite)
 	}
 	m := &p.In.S3.Versions
-	if err = cmp.Or(err, tx.mayCopy(p.In, !versions.IsSettled(p.In))); o.SetsRetention {
+	if p.Old == nil && m.Lock == (object.Lock{}) {
+		err = cmp.Or(err, tx.mayRenew(p.In))
+	}
+	if o.SetsRetention {
 		if err = cmp.Or(err, m.Lock.MayRetain(o.Lock, o.Pick)); m.Lock.Mode == 0 || m.Lock.Until == o.Pick.Lapsed {
 			m.LockedAt = tx.c.Time.Sec
 		}

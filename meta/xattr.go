@@ -87,6 +87,11 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if err := tx.checkXattrRoom(in, o.Name, len(o.Value)); err != nil {
 		return Reply{}, err
 	}
+	if o.Name == object.DigestXattr || o.Name == editedXattr {
+		if err := tx.mayRenew(in); err != nil {
+			return Reply{}, err
+		}
+	}
 	in.KeepFolder()
 	if isACL {
 		err = o.setACL(tx, in, list)
@@ -153,6 +158,8 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	}
 	if o.Name != editedXattr { // setMark may still refuse that one
 		err = tx.keepLabels(in, o.Name)
+	} else {
+		err = tx.mayRenew(in)
 	}
 	if err := cmp.Or(err, tx.setMark(in, o.Name, "")); err != nil {
 		return Reply{}, err

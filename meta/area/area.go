@@ -18,6 +18,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/query"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/rpc"
@@ -113,7 +114,7 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 		k.unconfirmed.Store(folder, true)
 	}
 	r, err := k.putArea(ctx, &meta.PutArea{Ino: folder})
-	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 { // what comes from now on gets its number
+	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 && r.Attr.Flags&dfs.FlagAside == 0 { // it has no old versions either. What comes from now on gets its number
 		if r, err = k.putArea(ctx, &meta.PutArea{Ino: folder, Done: true}); err == nil && r.Errno == dfs.OK {
 			if k.node.Level() < 9 {
 				k.empty.Store(folder, true)
@@ -211,7 +212,7 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 	for {
 		var found []meta.Entrance
 		err := k.node.Frozen(func(v meta.View) (err error) {
-			found, err = v.Unnumbered(folder, areaLook)
+			found, err = query.Unnumbered(v, folder, areaLook)
 			return err
 		})
 		if err != nil {
@@ -241,14 +242,14 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 func (k *Keeper) Unpack(folder dfs.Ino) error { return k.unpackFolder(k.ctx, folder) }
 
 func (k *Keeper) unpackFolder(ctx context.Context, folder dfs.Ino) error {
-	return k.unpack(ctx, func(v meta.View, fn func(dfs.FileExtent) error) error { return v.EachPacked(folder, fn) })
+	return k.unpack(ctx, func(v meta.View, fn func(dfs.FileExtent) error) error { return query.EachPacked(v, folder, fn) })
 }
 
 // UnpackFiles is Unpack for some files that have just entered their areas.
 func (k *Keeper) UnpackFiles(files []*dfs.Attr) error {
 	return k.unpack(k.ctx, func(v meta.View, fn func(dfs.FileExtent) error) error {
 		for _, f := range files {
-			if err := v.EachPackedOf(f.Ino, f.Area, fn); err != nil && !errors.Is(err, dfs.ESTALE) {
+			if err := query.EachPackedOf(v, f.Ino, f.Area, fn); err != nil && !errors.Is(err, dfs.ESTALE) {
 				return err
 			}
 		}

@@ -255,10 +255,14 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		return &meta.Draft{Folder: w.Folder, Ino: ino, Layout: dfs.Layout(c.Layout), Size: min(c.Size, meta.Unlimited), Joins: c.Joins}, k.Seen, nil
 	case c.Kind == metapb.ObjectChange_PUBLISH:
 		rights, umask := b.rightsOf(c)
-		return &meta.Publish{
+		op := &meta.Publish{
 			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area), Keeps: c.Written, Lock: lockOf(c.Lock),
 			Extents: rpc.ExtentsFromProto(c.Extents), Umask: umask, Rights: rights, Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
-		}, k.Seen, nil
+		}
+		if c.Part != 0 && b.isNewest() {
+			op.Parts, err = k.Parts(op.Xattrs)
+		}
+		return op, k.Seen, err
 	case c.Kind == metapb.ObjectChange_AMEND:
 		pick, _, err := b.pick(k, &w, c)
 		return &meta.Amend{Spot: w.Spot, Pick: pick, Lock: lockOf(c.Lock), SetsRetention: c.SetsRetention, SetsHold: c.SetsHold}, k.Seen, err
@@ -272,6 +276,10 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		if k.Rule() != nil && c.Version != 0 {
 			op.Pick, op.Next, err = b.pick(k, &w, c)
 			op.Umask = c.Scope.GetActor().GetUmask()
+		} else if k.Rule() != nil && b.term.Full() {
+			if in, failure := k.Object(&w.Way); in == nil { // the marker would only add rows
+				err = cmp.Or(failure, error(dfs.ENOSPC))
+			}
 		}
 		return op, k.Seen, err
 	}

@@ -199,8 +199,9 @@ func (c *checker) readVersions() {
 		if same == nil || *same != *o || top == nil || top.Nlink == 0 || top.S3.Versions.Rule == nil {
 			c.ino(key.Bucket, "cannot find its version %s of %q", o.ID, o.Key)
 		}
-		if err = cmp.Or(err, topErr); err == nil && o.Ino != 0 {
+		if err = cmp.Or(err, topErr); err == nil {
 			var in *row.Inode
+			o.Ino = cmp.Or(o.Ino, o.Marker)
 			in, err = c.v.InodeRow(o.Ino)
 			if files++; in == nil || in.S3.Versions.Key != o.Key || in.S3.Versions.ID != o.ID || in.S3.Versions.Bucket != key.Bucket {
 				c.ino(o.Ino, "is not the version %s of %q", o.ID, o.Key)

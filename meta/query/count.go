@@ -10,6 +10,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/leftout"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // This file counts the use from before a quota began.
@@ -167,13 +168,14 @@ func sumUse(v meta.View, stop func() error) (meta.Growth, error) {
 
 // treeCount sums up the inodes of an area: those in its tree, and those without a name.
 type treeCount struct {
-	v      meta.View
-	area   dfs.Ino
-	stop   func() error
-	use    dfs.Use
-	inner  []meta.QuotaID
-	unsure bool                    // a clone or a removal has a tree without a name in the area, whose rows may be incomplete
-	files  map[dfs.Ino]*linkedFile // with names that the walk has not met yet, or of another area
+	v       meta.View
+	area    dfs.Ino
+	stop    func() error
+	use     dfs.Use
+	inner   []meta.QuotaID
+	buckets []dfs.Ino               // with versions, in the area or around it
+	unsure  bool                    // a clone or a removal has a tree without a name in the area, whose rows may be incomplete
+	files   map[dfs.Ino]*linkedFile // with names that the walk has not met yet, or of another area
 }
 
 type linkedFile struct {
@@ -197,7 +199,11 @@ func (t *treeCount) run() error {
 			t.unsure, err = t.v.Inside(t.area, &dfs.Attr{Area: cmp.Or(top.Area, j.Area)})
 		}
 	}
-	return cmp.Or(err, t.walk(t.area, false), t.v.Rows.Scan(row.Key0(row.KindOrphan), row.Key0(row.KindOrphan+1), nameless), t.v.Rows.Scan(row.Key0(row.KindHeld), row.Key0(row.KindHeld+1), nameless))
+	err = cmp.Or(err, t.walk(t.area, false))
+	for _, bucket := range t.buckets {
+		err = cmp.Or(err, versions.EachBelow(t.v.Rows, bucket, func(in *row.Inode) (bool, error) { return true, t.walk(in.Ino, true) }))
+	}
+	return cmp.Or(err, t.v.Rows.Scan(row.Key0(row.KindOrphan), row.Key0(row.KindOrphan+1), nameless), t.v.Rows.Scan(row.Key0(row.KindHeld), row.Key0(row.KindHeld+1), nameless))
 }
 
 // walk adds an inode, and all below it. With ifInside it leaves out one of another area.
@@ -241,6 +247,9 @@ func (t *treeCount) add(in *row.Inode, path string, inside bool) {
 	}
 	if in.Area == in.Ino && in.Ino != t.area {
 		t.inner = append(t.inner, meta.QuotaID{Kind: meta.FolderQuota, Number: uint64(in.Ino)})
+	}
+	if b := in.S3.Versions.Bucket; b == in.Ino || b != 0 && in.Ino == t.area {
+		t.buckets = append(t.buckets, b)
 	}
 	if in.IsDir() || in.Nlink <= 1 && inside {
 		return

@@ -25,7 +25,7 @@ func objectToProto(p *logpb.Command, op meta.Op) bool {
 		p.Op = &logpb.Command_Publish{Publish: &logpb.Publish{
 			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Ino: uint64(op.Ino), Drafted: op.Drafted, Layout: uint32(op.Layout), Area: uint64(op.Area),
 			Extents: slice(op.Extents, extentToProto), Umask: op.Umask, Etag: []byte(op.Digest.ETag), Checksum: []byte(op.Digest.Checksum), Keeps: op.Keeps,
-			Rights: oldRightsToProto(op.Rights), Lock: objectLockToProto(op.Lock),
+			Rights: oldRightsToProto(op.Rights), Lock: objectLockToProto(op.Lock), Parts: slice(op.Parts, entranceToProto),
 			Xattrs: slice(op.Xattrs, func(x object.Xattr) *logpb.Publish_Xattr {
 				return &logpb.Publish_Xattr{Name: []byte(x.Name), Value: []byte(x.Value)}
 			}),
@@ -70,7 +70,7 @@ func objectFromProto(p *logpb.Command) meta.Op {
 		return &meta.Publish{
 			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Ino: dfs.Ino(o.Ino), Drafted: o.Drafted, Layout: dfs.Layout(o.Layout), Area: dfs.Ino(o.Area),
 			Extents: slice(o.Extents, extentFromProto), Umask: o.Umask, Digest: object.Digest{ETag: string(o.Etag), Checksum: string(o.Checksum)}, Keeps: o.Keeps,
-			Lock:   objectLockFromProto(o.Lock),
+			Lock: objectLockFromProto(o.Lock), Parts: slice(o.Parts, entranceFromProto),
 			Rights: meta.OldRights{Mode: o.Rights.GetMode(), GID: o.Rights.GetGid(), ACL: o.Rights.GetAcl(), Closed: o.Rights.GetClosed()},
 			Xattrs: slice(o.Xattrs, func(x *logpb.Publish_Xattr) object.Xattr {
 				return object.Xattr{Name: string(x.Name), Value: string(x.Value)}

@@ -196,7 +196,7 @@ func lookupSnapshotWith(ctx context.Context, s *Server, req *metapb.LookupReques
 		if len(req.Path) >= dfs.PathMax {
 			return dfs.ENAMETOOLONG
 		}
-		attr, rest, err = v.Within(rpc.Identity(ctx).Area).SnapshotWith(dfs.Ino(req.Parent).Real(), duty.Name(req.Name), string(req.Path))
+		attr, rest, err = query.SnapshotWith(v.Within(rpc.Identity(ctx).Area), dfs.Ino(req.Parent).Real(), duty.Name(req.Name), string(req.Path))
 		return err
 	})
 	if err == nil {

@@ -1,6 +1,8 @@
 package versions
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/meta/row"
 )
@@ -16,4 +18,23 @@ func Folders(r Reader) (list []dfs.Ino, err error) {
 		from = next
 	}
 	return list, err
+}
+
+// EachBelow calls fn with the inodes of the old versions and delete markers whose keys lead through a folder, while fn wants more.
+func EachBelow(r Reader, folder dfs.Ino, fn func(*row.Inode) (more bool, err error)) error {
+	dir, err := inode(r, folder)
+	if dir == nil {
+		return err
+	}
+	k, err := At(r, dir, "")
+	if k == nil {
+		return err
+	}
+	return each(r, k.Bucket, k.Text, "", func(o *row.OldVersion) (bool, error) {
+		in, err := inode(r, cmp.Or(o.Ino, o.Marker))
+		if in == nil {
+			return err == nil, err
+		}
+		return fn(in)
+	})
 }

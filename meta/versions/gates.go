@@ -48,7 +48,7 @@ func (k *Key) eachNote(fn func(folder *Key, second int64) error) error {
 	return nil
 }
 
-// ReadNotes comes before LostGate and Admits. Pick calls it.
+// ReadNotes comes before LostGate and Admits. Pick calls it for an old version.
 func (k *Key) ReadNotes() error {
 	return k.eachNote(func(_ *Key, second int64) error {
 		k.closed = max(k.closed, second)

@@ -128,18 +128,25 @@ func Position(key string, n uint64) string { return string(row.VersionKey(0, 0, 
 
 // Scan returns at most limit rows of a bucket whose keys have a prefix, from a key or Position on.
 func Scan(r Reader, bucket dfs.Ino, prefix, from string, limit int) (list []*row.OldVersion, err error) {
-	all, end := string(row.Key1(row.KindVersion, uint64(bucket))), prefix+"\xff\xff\xff\xff\xff\xff\xff\xff\xff"
-	if from >= end {
-		return nil, nil
-	}
-	err = r.Scan([]byte(all+max(prefix, from)), []byte(all+end), func(k, b []byte) (bool, error) {
-		o, err := row.DecodeOldVersion(k, b)
-		if err == nil {
-			list = append(list, o)
-		}
-		return len(list) < limit, err
+	err = each(r, bucket, prefix, from, func(o *row.OldVersion) (bool, error) {
+		list = append(list, o)
+		return len(list) < limit, nil
 	})
 	return list, err
+}
+
+func each(r Reader, bucket dfs.Ino, prefix, from string, fn func(*row.OldVersion) (more bool, err error)) error {
+	all, end := string(row.Key1(row.KindVersion, uint64(bucket))), prefix+"\xff\xff\xff\xff\xff\xff\xff\xff\xff"
+	if from >= end {
+		return nil
+	}
+	return r.Scan([]byte(all+max(prefix, from)), []byte(all+end), func(k, b []byte) (bool, error) {
+		o, err := row.DecodeOldVersion(k, b)
+		if err != nil {
+			return false, err
+		}
+		return fn(o)
+	})
 }
 
 // CheckEmpty fails with ENOTEMPTY for the folder of a bucket that has old versions or delete markers.
@@ -225,9 +232,9 @@ type Picked struct {
 // Pick finds a version for a user, or with 0 the newest. current is the key's object, or nil. It fails with ENOENT.
 func (k *Key) Pick(id object.VersionID, current *row.Inode, uid uint32, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
 	newest, err := k.Newest(2)
-	if err = cmp.Or(err, k.ReadNotes()); current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
+	if current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
 		p.ID, p.In = IDOf(k.VersionRule, current), current
-	} else if err == nil {
+	} else if err = cmp.Or(err, k.ReadNotes()); err == nil {
 		if id == 0 && len(newest) > 0 {
 			id = newest[0].ID
 		}
@@ -284,9 +291,10 @@ func MayRemoveFolder(r Reader, dir *row.Inode) error {
 	return err
 }
 
-// Copies reports whether a file leaves a copy behind when it loses a name in a folder, or with moves when it gets another one. It may be nil.
-func Copies(in, dir *row.Inode, moves bool) bool {
-	return in != nil && in.IsFile() && dir.S3.Versions.Bucket != 0 && (moves && IsSettled(in) || !moves && in.Nlink > 1)
+// Copies counts the keys under which a change of a file keeps a version.
+func Copies(r Reader, in *row.Inode) (int64, error) {
+	list, err := Of(r, in)
+	return int64(len(slices.DeleteFunc(list, func(k *Key) bool { return !k.Keeps(in) }))), err
 }
 
 // Owns reports whether a user owns a version or its bucket, or is root.

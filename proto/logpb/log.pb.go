@@ -6289,6 +6289,7 @@ type Publish struct {
 	Keeps         uint64                 `protobuf:"varint,12,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	Rights        *Publish_OldRights     `protobuf:"bytes,13,opt,name=rights,proto3" json:"rights,omitempty"`
 	Lock          *ObjectLock            `protobuf:"bytes,14,opt,name=lock,proto3" json:"lock,omitempty"`
+	Parts         []*Entrance            `protobuf:"bytes,15,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6417,6 +6418,13 @@ func (x *Publish) GetRights() *Publish_OldRights {
 func (x *Publish) GetLock() *ObjectLock {
 	if x != nil {
 		return x.Lock
+	}
+	return nil
+}
+
+func (x *Publish) GetParts() []*Entrance {
+	if x != nil {
+		return x.Parts
 	}
 	return nil
 }
@@ -7789,7 +7797,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\xec\x04\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\x98\x05\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -7805,7 +7813,8 @@ const file_log_proto_rawDesc = "" +
 	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x12\x14\n" +
 	"\x05keeps\x18\f \x01(\x04R\x05keeps\x125\n" +
 	"\x06rights\x18\r \x01(\v2\x1d.dfs.log.v1.Publish.OldRightsR\x06rights\x12*\n" +
-	"\x04lock\x18\x0e \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x1a1\n" +
+	"\x04lock\x18\x0e \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x12*\n" +
+	"\x05parts\x18\x0f \x03(\v2\x14.dfs.log.v1.EntranceR\x05parts\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x1a[\n" +
@@ -8083,20 +8092,21 @@ var file_log_proto_depIdxs = []int32{
 	90,  // 104: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
 	91,  // 105: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
 	80,  // 106: dfs.log.v1.Publish.lock:type_name -> dfs.log.v1.ObjectLock
-	73,  // 107: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	74,  // 108: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 109: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	81,  // 110: dfs.log.v1.Unpublish.pick:type_name -> dfs.log.v1.Pick
-	73,  // 111: dfs.log.v1.Amend.spot:type_name -> dfs.log.v1.Spot
-	81,  // 112: dfs.log.v1.Amend.pick:type_name -> dfs.log.v1.Pick
-	80,  // 113: dfs.log.v1.Amend.lock:type_name -> dfs.log.v1.ObjectLock
-	44,  // 114: dfs.log.v1.PutVersioning.entries:type_name -> dfs.log.v1.Entrance
-	3,   // 115: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	116, // [116:116] is the sub-list for method output_type
-	116, // [116:116] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	44,  // 107: dfs.log.v1.Publish.parts:type_name -> dfs.log.v1.Entrance
+	73,  // 108: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	74,  // 109: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 110: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	81,  // 111: dfs.log.v1.Unpublish.pick:type_name -> dfs.log.v1.Pick
+	73,  // 112: dfs.log.v1.Amend.spot:type_name -> dfs.log.v1.Spot
+	81,  // 113: dfs.log.v1.Amend.pick:type_name -> dfs.log.v1.Pick
+	80,  // 114: dfs.log.v1.Amend.lock:type_name -> dfs.log.v1.ObjectLock
+	44,  // 115: dfs.log.v1.PutVersioning.entries:type_name -> dfs.log.v1.Entrance
+	3,   // 116: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	117, // [117:117] is the sub-list for method output_type
+	117, // [117:117] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }

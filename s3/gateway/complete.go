@@ -52,7 +52,8 @@ func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultip
 	return out, newVersion(o), nil
 }
 
-// complete shares the extents of the parts with the object, and then removes the parts. So a refusal or a crash loses none.
+// complete shares the extents of the parts with the object, and the command that names it removes them. So a refusal or a
+// crash loses none. At lower format levels they go afterwards.
 func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*objects.Object, error) {
 	if in.ChecksumType != "" && in.ChecksumType != u.kind {
 		return nil, s3err.GetChecksumTypeMismatchOnMpErr(cmp.Or(u.kind, "null"))

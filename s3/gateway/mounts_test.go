@@ -70,9 +70,13 @@ func (s *site) restore(path string, snapshot uint64) error {
 }
 
 func (s *site) limit(kind adminpb.Quota_Kind, number uint64, bytes int64) {
+	s.setQuota(&adminpb.SetQuotaRequest{Kind: kind, Number: number, BytesMax: &bytes})
+}
+
+func (s *site) setQuota(req *adminpb.SetQuotaRequest) {
 	s.cluster.Eventually("the quota", func() error {
 		return s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
-			reply, err := a.SetQuota(ctx, &adminpb.SetQuotaRequest{Kind: kind, Number: number, BytesMax: &bytes})
+			reply, err := a.SetQuota(ctx, req)
 			if err == nil && !reply.Ready {
 				err = errors.New("the leader counts")
 			}

@@ -118,7 +118,7 @@ func (r *request) removeCompleted(id string) {
 		err = removeAll(r.ctx, uploads, u.Parts())
 	}
 	if err != nil {
-		r.cfg.Logger.Warn("the parts of a completed upload stay for some minutes", "bucket", r.bucket.name, "upload", id, "err", err)
+		r.cfg.Logger.Warn("a completed upload stays for some minutes", "bucket", r.bucket.name, "upload", id, "err", err)
 	}
 }
 

@@ -1,0 +1,104 @@
+package query
+
+import (
+	"fmt"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+)
+
+// Unnumbered lists at most limit names in an area whose inodes have the number of the area above.
+func Unnumbered(v meta.View, folder dfs.Ino, limit int) (list []meta.Entrance, err error) {
+	a, err := v.AreaRow(folder)
+	if err != nil || a == nil {
+		return nil, err
+	}
+	err = walkArea(v, folder, func(dir dfs.Ino, name string, in *row.Inode) (bool, error) {
+		outer, err := v.Outer(in)
+		if err == nil && outer == a.Above {
+			list = append(list, meta.Entrance{Folder: dir, Name: name, Ino: in.Ino})
+		}
+		return len(list) < limit, err
+	})
+	return list, err
+}
+
+// EachPacked calls fn for the extents of an area's files that may share their record with other files, until fn fails.
+func EachPacked(v meta.View, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
+	return walkArea(v, folder, func(_ dfs.Ino, _ string, in *row.Inode) (bool, error) {
+		if !in.IsFile() || in.Area != folder {
+			return true, nil
+		}
+		return true, EachPackedOf(v, in.Ino, folder, fn)
+	})
+}
+
+// EachPackedOf is EachPacked for one file of the area.
+func EachPackedOf(v meta.View, file, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
+	return v.EachExtentOf(file, func(e dfs.Extent) error {
+		if e.Start == 0 && e.Len == e.RecordLen {
+			return nil
+		}
+		return fn(dfs.FileExtent{Ino: file, Extent: e, Area: folder})
+	})
+}
+
+// walkArea calls fn for each name in an area, until it returns false. A folder comes before what it contains. The walk
+// leaves out what areas within this one contain. Old versions of objects and delete markers come without a name.
+func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) (more bool, err error)) error {
+	todo := []dfs.Ino{folder}
+	removals, err := v.Removals()
+	if err != nil {
+		return err
+	}
+	for _, j := range removals { // their rests come back
+		if top, err := v.InodeRow(j.Top); err != nil {
+			return err
+		} else if top != nil && top.Area == folder && top.Ino != folder {
+			todo = append(todo, top.Ino)
+		}
+	}
+	buckets := map[dfs.Ino]bool{folder: true}
+	for more := true; len(todo) > 0 && more; {
+		dir := todo[len(todo)-1]
+		if todo = todo[:len(todo)-1]; buckets[dir] {
+			err := versions.EachBelow(v.Rows, dir, func(in *row.Inode) (_ bool, err error) {
+				more, err = fn(dir, "", in)
+				return more, err
+			})
+			if err != nil || !more {
+				return err
+			}
+		}
+		err := v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
+			names, err := row.DecodeDentries(b)
+			if err != nil {
+				return false, err
+			}
+			for _, e := range names {
+				in, err := v.InodeRow(e.Ino)
+				if err == nil && in == nil {
+					err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
+				}
+				if err != nil {
+					return false, err
+				}
+				if more, err = fn(dir, e.Name, in); err != nil || !more {
+					return false, err
+				}
+				if in.IsDir() && in.Area != in.Ino {
+					if todo = append(todo, in.Ino); in.S3.Versions.Rule != nil {
+						buckets[in.Ino] = true
+					}
+				}
+			}
+			return true, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/meta/row"
+	"dfs/meta/versions"
+)
+
+// No grant covers the old versions that a command leaves behind. So the state refuses it for a quota, if the client waits for
+// the answer. It cannot refuse a write in place. That copies a version once, and mayRenew guards all that allows a second copy.
+
+// needRoom fails with EDQUOT unless the quotas of a file have room for a use. Without a use, none may be exceeded.
+func (tx *tx) needRoom(in *row.Inode, use dfs.Use) error {
+	if tx.tally == nil || len(tx.memo.quotas) == 0 {
+		return nil
+	}
+	list, err := tx.v.QuotasOf(in.Account())
+	for _, q := range list {
+		if room := q.Room(tx.c.Time); !room.Covers(use) || use == (dfs.Use{}) && min(room.Bytes, room.Files) < 0 {
+			return dfs.EDQUOT
+		}
+	}
+	return err
+}
+
+// mayKeep comes before keepVersion. freed is the bytes that the file itself loses.
+func (tx *tx) mayKeep(in *row.Inode, freed uint64) error {
+	if len(tx.memo.quotas) == 0 {
+		return nil
+	}
+	n, err := versions.Copies(tx.t, in)
+	if n == 0 {
+		return err
+	}
+	return tx.needRoom(in, dfs.Use{Bytes: n*int64(in.Alloc) - int64(freed), Files: n})
+}
+
+// mayRenew comes before a file gets a digest or a lock.
+func (tx *tx) mayRenew(in *row.Inode) error {
+	if n, err := versions.Copies(tx.t, in); n == 0 || !in.IsFile() {
+		return err
+	}
+	return tx.needRoom(in, dfs.Use{})
+}
+
+// mayName comes before keepNamed.
+func (tx *tx) mayName(in *row.Inode, versioned bool) error {
+	switch {
+	case versioned && versions.IsSettled(in):
+		return cmp.Or(tx.mayKeep(in, 0), tx.needRoom(in, dfs.Use{}))
+	case versioned && in.S3.DigestRow:
+		return tx.needRoom(in, dfs.Use{})
+	}
+	return nil
+}
+
+// mayUnlink comes before keepUnlinked, which copies a file that has further names. It may be nil.
+func (tx *tx) mayUnlink(in, dir *row.Inode) error {
+	if in == nil || !in.IsFile() || in.Nlink == 1 || dir.S3.Versions.Bucket == 0 {
+		return nil
+	}
+	return tx.needRoom(in, in.Charge().Use)
+}
