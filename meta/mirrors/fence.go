@@ -69,8 +69,8 @@ func (f *fences) bars(v meta.View, session dfs.SessionID, ino dfs.Ino, writeBack
 	return false, err
 }
 
-// refuses is bars for a command.
-func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased bool) (barred bool, err error) {
+// refuses is bars for a command. free has the inodes that earlier commands of its batch have found open to the session.
+func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased bool, free map[dfs.Ino]bool) (barred bool, err error) {
 	var changes meta.Footprint
 	changes.Add(op)
 	switch o := op.(type) {
@@ -89,7 +89,12 @@ func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased 
 		}
 	}
 	for i := 0; err == nil && !barred && i < len(changes.Inodes); i++ {
-		barred, err = f.bars(v, session, changes.Inodes[i], leased)
+		if ino := changes.Inodes[i]; !free[ino] {
+			barred, err = f.bars(v, session, ino, false)
+			if free[ino] = !barred && err == nil; barred && leased {
+				barred, err = f.bars(v, session, ino, true)
+			}
+		}
 	}
 	return barred, err
 }
@@ -108,7 +113,8 @@ func (l *Leader) Judge(session dfs.SessionID, leased bool, commands []meta.Comma
 		f = l.fences.Load()
 	}
 	if len(f.byArea) > 0 {
-		refused, err = l.pick(len(commands), func(v meta.View, i int) (bool, error) { return f.refuses(v, session, commands[i].Op, leased) })
+		free := map[dfs.Ino]bool{}
+		refused, err = l.pick(len(commands), func(v meta.View, i int) (bool, error) { return f.refuses(v, session, commands[i].Op, leased, free) })
 	}
 	return Pass{f}, refused, err
 }
