@@ -24,7 +24,7 @@ func (fs *FS) Order(ctx context.Context, cred dfs.Cred, ino, folder dfs.Ino, que
 	if err := fs.FlushInode(ctx, ino.Real()); err != nil {
 		return nil, err
 	}
-	if fs.Rules()&dfs.RuleQuotas != 0 { // so that the use of quotas is that of now
+	if fs.Rules()&dfs.RuleQuotas != 0 && !fs.link.Tight.Load() { // for the use of quotas; but an order that frees space must not wait for it
 		if err := fs.writeBack(ctx, false); err != nil && !rpc.IsVerdict(err) {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/session"
 	"dfs/internal/activity"
 	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
@@ -327,7 +328,9 @@ func (fs *FS) flushRecalled(ctx context.Context, ino dfs.Ino) (lost bool) {
 	}
 	defer in.release()
 	s := fs.link.Current.Load()
-	err := in.flush(ctx)
+	brief, cancel := context.WithTimeout(ctx, session.RecallRoomWait)
+	defer cancel()
+	err := in.flush(brief)
 	// The timeout is for programs. The lease stays until the bytes are committed, or the leader ends the session.
 	for errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && fs.link.Current.Load() == s {
 		err = in.flush(ctx)

@@ -37,7 +37,7 @@ func (g *global) prepareArea(cmd *cobra.Command, path string) (uint64, error) {
 		}
 		if time.Since(reported) > areaReport {
 			reported = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "preparing %s: %s so far; programs can use it meanwhile\n", cli.Printable(path), command.Count(int(r.Numbered), "file"))
+			fmt.Fprintf(cmd.ErrOrStderr(), "preparing %s: %s so far; this needs some free space, and programs can use it meanwhile\n", cli.Printable(path), command.Count(int(r.Numbered), "file"))
 		}
 		if !wait.For(ctx, areaPoll) {
 			return 0, errors.New("interrupted; the cluster goes on preparing the folder, and the same command continues")

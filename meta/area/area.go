@@ -4,6 +4,7 @@ package area
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,8 @@ const (
 	UnpackBytes = 4 << 20          // that are rewritten at once
 )
 
+var errNoSpace = fmt.Errorf("small files must be written again, apart from those outside their subvolume: %w", dfs.ENOSPC)
+
 // Keeper numbers what new areas contain, for one term.
 type Keeper struct {
 	term  *duty.Term
@@ -43,7 +46,8 @@ type Keeper struct {
 	kick     wait.Kick
 	numbered atomic.Uint64 // inodes, since this master leads
 	open     duty.Worklist[dfs.Ino]
-	empty    sync.Map // areas that had no entry when this leader made them, until their first count
+	empty    sync.Map    // areas that had no entry when this leader made them, until their first count
+	starved  atomic.Bool // the last attempt has found the chunk servers full
 
 	links       searches
 	unconfirmed sync.Map // new areas that confirm has yet to look at
@@ -94,6 +98,9 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 	if err == nil && numbered {
 		numbered, err = k.confirm(ctx, folder)
 	}
+	if err == nil && was && !numbered && k.starved.Swap(false) {
+		err = status.Error(codes.FailedPrecondition, errNoSpace.Error()+": free some space, and run it again")
+	}
 	if err != nil || was || ending || removal != nil {
 		return true, numbered, err
 	}
@@ -136,7 +143,7 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 func (k *Keeper) IsFolder(ctx context.Context, folder dfs.Ino) bool {
 	_, err := k.Of(ctx, folder)
 	if status.Code(err) == codes.InvalidArgument {
-		k.term.Leases.FlushAll(ctx) // a mount may just have made it
+		k.term.Flush(ctx) // a mount may just have made it
 		_, err = k.Of(ctx, folder)
 	}
 	return status.Code(err) != codes.InvalidArgument && folder != dfs.RootIno
@@ -194,6 +201,7 @@ func (k *Keeper) numberAreas() {
 				k.open.Add(folder)
 			}
 		}
+		k.starved.Store(errors.Is(err, errNoSpace))
 		delay := areaEvery
 		if err != nil {
 			k.term.Log("cannot prepare a folder for a quota or for certificates of its own yet", err)
@@ -276,7 +284,9 @@ func (k *Keeper) unpack(ctx context.Context, each func(meta.View, func(dfs.FileE
 			}
 		}
 		err := mover.Gather(ctx, list)
-		list, size = nil, 0
+		if list, size = nil, 0; errors.Is(err, dfs.ENOSPC) {
+			return errNoSpace
+		}
 		return err
 	}
 	err = k.node.Frozen(func(v meta.View) error {

@@ -26,7 +26,7 @@ func (s *Service) OtherPolicies(ctx context.Context, req *adminpb.OtherPoliciesR
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "%.300s", err)
 	}
-	l.Leases.FlushAll(ctx) // mounts rename in memory
+	l.FlushBriefly(ctx) // mounts rename in memory
 	out := &adminpb.OtherPoliciesReply{}
 	return out, l.Group().ReadLong(ctx, func(v meta.View) error {
 		return meta.FailureOf(query.Tree(v, dfs.Ino(req.Folder), func(ino dfs.Ino, dir bool) error {

@@ -51,10 +51,10 @@ func (t *Term) NoteRules(r dfs.Rules) { t.rules.Or(uint32(r)) }
 const briefWait = 2 * time.Second
 
 // FlushBriefly has the mounts send their changes, and tells them the rules. It does without late mounts: a heartbeat brings the rules too.
-func (t *Term) FlushBriefly(ctx context.Context) {
+func (t *Term) FlushBriefly(ctx context.Context) (all bool) {
 	brief, cancel := context.WithTimeout(ctx, briefWait)
 	defer cancel()
-	t.Leases.FlushAll(brief)
+	return len(t.Leases.FlushAll(brief)) == 0
 }
 
 // flushWait is how long Flush waits.

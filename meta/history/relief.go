@@ -51,6 +51,7 @@ func (r *relief) run() {
 	r.shortSince = time.Now()
 	for k.room.kick.Wait(k.ctx, yieldEvery) {
 		short := k.SpaceIsShort()
+		k.room.tight.Store(within(&k.room.asked, roomTime) || slices.ContainsFunc(k.spaces(), freeSpace.tight))
 		if !short {
 			r.shortSince = time.Now()
 		}

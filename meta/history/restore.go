@@ -90,7 +90,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	if err != nil {
 		return err
 	}
-	k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
+	flushed := k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
 	plan, done, err := k.planRestore(ctx, req.From, req.Target)
 	if err == nil {
 		defer done()
@@ -99,7 +99,10 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	if r.resumed = begun.Revision != 0; err != nil && !r.resumed { // else it was allowed, and has changed a part
 		return duty.RefusedFor(err)
 	}
-	if err = k.noteRestore(ctx, j.key, req); err == nil {
+	if err = k.noteRestore(ctx, j.key, req); err == nil && !flushed {
+		err = k.recallWrites(ctx, req.Target)
+	}
+	if err == nil {
 		if err = r.run(req); err == nil || errors.Is(err, meta.ErrLeftOut) {
 			err = cmp.Or(r.protected, err)
 		}

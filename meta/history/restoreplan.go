@@ -27,6 +27,29 @@ func PlaceOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 	return v.TargetOf(max(dfs.Ino(t.GetFolder()), dfs.RootIno), string(t.GetPath()))
 }
 
+// recallWrites has the mounts write back the files of a target, or give those writes up. A file whose writes wait for space
+// looks unchanged, and would get them after the restore.
+func (k *Keeper) recallWrites(ctx context.Context, t *adminpb.Target) error {
+	var page []dfs.Ino
+	recall := func() error {
+		_, err := k.term.Leases.Downgrade(ctx, 0, page)
+		page = nil
+		return err
+	}
+	return k.group.ReadLong(ctx, func(v meta.View) error {
+		_, top, err := viewOfTarget(v, 0, t)
+		if top == nil {
+			return meta.FailureOf(err)
+		}
+		return cmp.Or(query.Tree(v, top.Ino, func(ino dfs.Ino, _ bool) error {
+			if page = append(page, ino); len(page) < recoverPage {
+				return nil
+			}
+			return recall()
+		}), recall())
+	})
+}
+
 // restorePlan is a plan with those who would get files that they could not reach in the snapshot.
 type restorePlan struct {
 	query.Plan

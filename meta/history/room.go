@@ -29,6 +29,7 @@ type yielding struct {
 	kick                    wait.Kick
 	asked, yielded, hurried atomic.Int64 // the last such events, in nanoseconds since 1970
 	useless                 atomic.Bool  // no history above the floor would help refused writers
+	tight                   atomic.Bool  // see SpaceIsTight
 	trash                   trashCount
 
 	atFloor, overLimit atomic.Pointer[adminpb.HealthReason] // nil: no such reason
@@ -60,6 +61,9 @@ func (k *Keeper) hurry() error {
 func (k *Keeper) SpaceIsShort() bool {
 	return k.term.Full() || within(&k.room.asked, roomAsked) || slices.ContainsFunc(k.spaces(), freeSpace.short)
 }
+
+// SpaceIsTight reports whether the chunk servers may lack space for the writes that mounts have buffered.
+func (k *Keeper) SpaceIsTight() bool { return k.room.tight.Load() }
 
 // RootIsShort is SpaceIsShort for the class of the root's policy. A full archive must not end everybody's snapshots.
 func (k *Keeper) RootIsShort() bool {

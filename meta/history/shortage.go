@@ -15,6 +15,7 @@ const (
 	reliefMargin = 32       // a plan frees this part of a server's space beyond the end of the shortage
 	reliefBytes  = 64 << 20 // refused writers get history if a server then has so much free,
 	reliefPart   = 64       // or this part of its space
+	tightBytes   = 16 << 30 // a server with more free space cannot fill up before the mounts hear of it
 )
 
 // freeSpace is the space of the chunk servers of one class that take writes.
@@ -66,6 +67,12 @@ func (f freeSpace) needy(refused bool) bool {
 
 // short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
 func (f freeSpace) short() bool { return f.tooFew(repair.NearlyFull) }
+
+// tight is short, except for large servers. Servers that are away take no writes.
+func (f freeSpace) tight() bool {
+	f.away = 0
+	return f.tooFew(func(m gossip.Member) bool { return repair.NearlyFull(m) && m.Free < tightBytes })
+}
 
 func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {
 	n := 0

@@ -2140,6 +2140,7 @@ type HeartbeatReply struct {
 	Security         string                 `protobuf:"bytes,16,opt,name=security,proto3" json:"security,omitempty"`                                          // for a resting session, which does not watch the map: the setting of that name
 	LastChange       uint64                 `protobuf:"varint,17,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`                   // its index in the log; 0: not known
 	Starts           string                 `protobuf:"bytes,20,opt,name=starts,proto3" json:"starts,omitempty"`                                              // the last starts of all masters, as in the setting of that name
+	Tight            bool                   `protobuf:"varint,21,opt,name=tight,proto3" json:"tight,omitempty"`                                               // the chunk servers may lack space for the writes that clients have buffered
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2298,6 +2299,13 @@ func (x *HeartbeatReply) GetStarts() string {
 		return x.Starts
 	}
 	return ""
+}
+
+func (x *HeartbeatReply) GetTight() bool {
+	if x != nil {
+		return x.Tight
+	}
+	return false
 }
 
 // Work counts what a client has done for programs.
@@ -9459,7 +9467,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
 	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
-	"\astriped\x18\x0e \x03(\x04R\astriped\"\xcf\x04\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\"\xe5\x04\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9485,7 +9493,8 @@ const file_meta_proto_rawDesc = "" +
 	"\bsecurity\x18\x10 \x01(\tR\bsecurity\x12\x1f\n" +
 	"\vlast_change\x18\x11 \x01(\x04R\n" +
 	"lastChange\x12\x16\n" +
-	"\x06starts\x18\x14 \x01(\tR\x06startsJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
+	"\x06starts\x18\x14 \x01(\tR\x06starts\x12\x14\n" +
+	"\x05tight\x18\x15 \x01(\bR\x05tightJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +

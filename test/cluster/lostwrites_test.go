@@ -176,13 +176,13 @@ func TestFullServersCostNoWriteThatNobodyNeeds(t *testing.T) {
 		dir, data := a.mkdir(dfs.RootIno, "dir"), content(1, 2<<20)
 		a.create(dir, "doc")
 		for _, s := range c.chunks {
-			c.leave(s, 0)
+			c.leave(s, 0) // so suddenly that the mount does not know it at the close
 		}
-		time.Sleep(10 * time.Second)
 		f := a.file(dir, "tmp")
 		a.put(f, data, 0)
 		a.ok("close", f.Flush(t.Context()))
 		f.Release()
+		time.Sleep(10 * time.Second)
 		a.want("rename", a.fs.Rename(t.Context(), root, dir, "tmp", dir, "doc", 0), dfs.ENOSPC)
 		b.fs.SetInvalidator(&attrCache{})
 		b.ok("list", errorOf(b.fs.ReadDir(t.Context(), dfs.Cred{Checked: true}, dir, 0, 10, true)))
@@ -212,7 +212,7 @@ func TestCloseReportsTheWritesThatFullServersCost(t *testing.T) {
 			c.leave(s, 0)
 		}
 		time.Sleep(10 * time.Second)
-		a.put(f, content(1, 2<<20), 0)
+		a.write(f, content(1, 2<<20), 0)
 		var err error
 		for end := time.Now().Add(5 * time.Minute); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			_, err = f.Write(t.Context(), []byte("x"), 2<<20)

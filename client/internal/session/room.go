@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 
 // roomPause is the time between two requests for room.
 const roomPause = 250 * time.Millisecond
+
+// RecallRoomWait is how long a recalled file waits for room. After 30 s the leader would end the session, with all its locks.
+const RecallRoomWait = 20 * time.Second
 
 // roomAsks is what the leader has said last of room on full chunk servers, by Config.Clock.
 type roomAsks struct{ coming, none atomic.Int64 }
@@ -32,6 +36,19 @@ func (k *Link) AwaitRoom(ctx context.Context) bool {
 		k.room.coming.Store(now + int64(roomPause))
 	}
 	return wait.For(ctx, roomPause)
+}
+
+// WhileRoomComes repeats a wait that fails with ENOSPC, for as long as AwaitRoom allows.
+func (k *Link) WhileRoomComes(ctx context.Context, try func() error) error {
+	for full := false; ; full = true {
+		err := try()
+		if full && errors.Is(err, context.DeadlineExceeded) {
+			return dfs.ENOSPC
+		}
+		if !errors.Is(err, dfs.ENOSPC) || !k.AwaitRoom(ctx) {
+			return err
+		}
+	}
 }
 
 // StatFS returns the room within the quotas of a folder, on the class of a layout; 0: on that of the folder.
