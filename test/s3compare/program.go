@@ -130,15 +130,19 @@ func (r *run) write(bucket kind, k, source *key) string {
 // exists guards the requests after which the two buckets would differ for good. The manual has them too.
 func (r *run) exists(k *key) bool { return strings.HasPrefix(r.do("HEAD", k.path, ""), "200") }
 
+func (r *run) hasNullMarker(k *key) bool { return r.do("HEAD", k.path+"?versionId=null", "") == "405" }
+
 func (r *run) bypass() []string { return r.atTimes("X-Amz-Bypass-Governance-Retention", "true") }
 
 func (r *run) remove(k *key) string {
 	query, element := "", ""
 	if id := r.id(k); r.IntN(2) == 0 || !r.exists(k) {
-		if id == "null" && r.do("HEAD", k.path+"?versionId=null", "") == "405" { // MinIO would leave a marker
+		if id == "null" && r.hasNullMarker(k) { // MinIO would leave a marker
 			return ""
 		}
 		query, element = "?versionId="+id, tag("VersionId", id)
+	} else if r.hasNullMarker(k) && strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // MinIO would leave the object
+		return ""
 	}
 	if r.IntN(3) == 0 {
 		return r.do("POST", "?delete", tag("Delete", tag("Object", tag("Key", k.name), element)), r.bypass()...)
