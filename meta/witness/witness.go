@@ -103,9 +103,17 @@ func (h *Hearing) Open() error {
 
 // Run asks again and again, until the term ends.
 func (h *Hearing) Run() {
-	for wait.For(h.term.Context(), roundEvery) {
+	for began := time.Now(); wait.For(h.term.Context(), h.pause(time.Since(began))); {
 		h.term.Log("cannot compare clocks and history with the other daemons", h.round(false))
 	}
+}
+
+// pause is short while all clients wait for the only other daemon, which usually starts together with this one.
+func (h *Hearing) pause(age time.Duration) time.Duration {
+	if len(h.current) == 1 && !h.guard.Vouched() && age < 3*roundEvery {
+		return roundEvery / 10
+	}
+	return roundEvery
 }
 
 // Close takes the hearing's doubts back, after the term and its duties have ended.
