@@ -49,19 +49,20 @@ func TestReleasedDataAndCommands(t *testing.T) {
 			m := c.mount(t, "suid", "dev")
 			must(t, unix.Stat(m.dir, new(unix.Stat_t))) // waits for the replay of the last fsyncs
 			quotas := quotaLines(t, c)                  // early: that of a removed folder goes when the dead sessions expire
-			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotas, volumeLines(t, c)), true)
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotas, volumeLines(t, c), agingAndBackupLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
+			programs := []string{"dfs", "dfs-master", "dfs-chunk", "dfs-mount"}
+			if _, err := os.Stat(filepath.Join(release, "objects")); err == nil {
+				admins = append(admins, hasReleasedObjects(t, c, filepath.Join(release, "objects")))
+				programs = append(programs, "dfs-s3")
+			}
 			if onlyFormat {
 				return
 			}
 			s := surface{}
-			for _, name := range []string{"dfs", "dfs-master", "dfs-chunk", "dfs-mount"} {
+			for _, name := range programs {
 				s.addCommands(t, name)
-			}
-			if _, err := os.Stat(filepath.Join(release, "objects")); err == nil {
-				admins = append(admins, hasReleasedObjects(t, c, filepath.Join(release, "objects")))
-				s.addCommands(t, "dfs-s3")
 			}
 			s.addFields(t, c, m.dir)
 			for _, addr := range admins {
@@ -332,6 +333,27 @@ func volumeLines(t *testing.T, c *cluster) (lines []string) {
 	must(t, json.Unmarshal([]byte(c.do(t, "volumes", "list", "-o", "json")), &list))
 	for _, v := range list.Volumes {
 		lines = append(lines, fmt.Sprintf("volume %v", v))
+	}
+	return lines
+}
+
+// agingAndBackupLines has a line for each aging rule and each backup.
+func agingAndBackupLines(t *testing.T, c *cluster) (lines []string) {
+	t.Helper()
+	var v struct {
+		Rules []struct {
+			Path, Policy string
+			After        int64 `json:"after_seconds"`
+		}
+		Copies []struct{ ID, Path, Place, State string }
+	}
+	must(t, json.Unmarshal([]byte(c.do(t, "policy", "age", "-o", "json")), &v))
+	must(t, json.Unmarshal([]byte(c.do(t, "backup", "list", "-o", "json")), &v))
+	for _, r := range v.Rules {
+		lines = append(lines, fmt.Sprintf("aging %v", r))
+	}
+	for _, b := range v.Copies {
+		lines = append(lines, fmt.Sprintf("backup %v", b))
 	}
 	return lines
 }

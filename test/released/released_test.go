@@ -1,6 +1,6 @@
 // Package released tests that programs written against the Go packages of a release still
 // compile. Its testdata has a folder for each release, and for the first version that wrote a format
-// (data and manifest only):
+// (without API and surface):
 //
 //   - NAME.api.gz is what a Go package exported, as `apidiff -w` writes it; a "-" in NAME stands for "/";
 //   - surface has a line for each command, flag, JSON field and metric;
