@@ -183,11 +183,16 @@ func (u *untrashing) say(cmd *cobra.Command) {
 	if len(u.skipped) > 0 {
 		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(slices.Collect(maps.Keys(u.skipped))).Error()))
 	}
-	var earlier []string
+	var earlier, merged []string
 	for _, e := range u.back {
 		if e.Replaced {
 			earlier = append(earlier, e.path)
+		} else if folder := u.gets[filepath.Dir(e.path)]; folder != nil && folder != e.in {
+			merged = append(merged, e.path)
 		}
+	}
+	if len(merged) > 0 {
+		fmt.Fprintf(hints, "These are from an earlier folder of the same path, because the trash has no such names of the last one: %s\n", cli.Printable(namesOf(merged).Error()))
 	}
 	if len(earlier) > 0 {
 		fmt.Fprintf(hints, "These come back in earlier versions, because the last ones have other names or have skipped the trash: %s\n", cli.Printable(namesOf(earlier).Error()))

@@ -161,6 +161,19 @@ func TestRemovalHasEarlierFoldersOfItsPath(t *testing.T) {
 	})
 }
 
+func TestRestoreGivesNoOldVersionOfWhatAnotherUserHasRemoved(t *testing.T) {
+	withTrash(t, func(t *testing.T, fs *client.FS) {
+		w := newWorld(t, fs, 0)
+		d := w.make(w.top, "d", dfs.TypeDir|0o777)
+		for _, w.user = range []uint32{1, 2} {
+			w.remove(d, w.make(d, "x", 0o644).name)
+		}
+		w.user = 1
+		w.remove(w.top, "d")
+		w.must(w.judge(w.restoreOf(d.path(), 0)) != nil, "the restore succeeds without d/x")
+	})
+}
+
 func TestSavesHideNoDeletion(t *testing.T) {
 	withTrash(t, func(t *testing.T, fs *client.FS) {
 		for i, deleted := range []bool{false, true} {
@@ -537,6 +550,9 @@ func (w *world) welcome(folder *node, path string, a dfs.Attr, u *untrashing) *n
 		return &node{Attr: a, in: folder, name: filepath.Base(path), kids: map[string]*node{}}
 	}
 	n := w.trash[i]
+	w.must(n.IsDir() || !slices.ContainsFunc(w.trash[:i], func(o *node) bool {
+		return o.in == n.in && o.name == n.name && !o.replaced && o.hidden(u.user.UID) == nil
+	}), "%s is back, and the trash has a newer version", path)
 	w.must(!n.replaced || u.all || path == u.target, "%s is back in a version that was replaced", path)
 	w.must(n.path() == path && n.hidden(u.user.UID) == nil, "%s was %s, or is not for this user", path, n.path())
 	for uid := range uint32(4) {

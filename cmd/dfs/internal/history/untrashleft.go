@@ -30,6 +30,7 @@ const (
 	overQuota obstacle = "not restored, because a quota is full: %v"
 	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
 	outdated  obstacle = "not restored: the last versions of %v, which have other names or have skipped the trash. Restore each by its path for an earlier version"
+	newerOne  obstacle = "not restored, because another removal has newer versions: %v. Restore each by its path"
 	noRules   obstacle = "made anew, and so without their own policy, quota, schedule or trash rule: %v. Set those again"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
 )

@@ -43,6 +43,7 @@ type untrashing struct {
 	spans      []*adminpb.RemovalSpan // of earlier tries
 	begin, end int64                  // of the removal, with the entries that cannot come back; nanoseconds
 	settled    map[string]bool        // paths whose further files are older versions
+	others     map[string]bool        // missing paths of the other removals so far
 	born       map[string]time.Time   // of the oldest file that saves have replaced at a path
 	gets       map[string]*removed    // by path
 	back       []*removed             // what comes back, each after its folder
@@ -183,7 +184,7 @@ func (u *untrashing) eachLive(ctx context.Context, gaps *trashGaps, fn func(fold
 func (u *untrashing) plan(ctx context.Context) error {
 	u.began, u.live, u.gates, u.gets = time.Now(), map[string]dfs.Attr{}, map[string]access.Gate{}, map[string]*removed{}
 	u.born, u.settled, u.skipped, u.left = map[string]time.Time{}, map[string]bool{}, map[string]bool{}, map[obstacle][]string{}
-	u.layouts = map[string]dfs.Layout{}
+	u.layouts, u.others = map[string]dfs.Layout{}, map[string]bool{}
 	err := u.eachLive(ctx, &u.gaps, func(folder string) error { return u.load(ctx, folder, nil) })
 	if err == nil && u.folder != u.target {
 		err = u.findNamed(ctx)
@@ -243,7 +244,6 @@ func (u *untrashing) findNamed(ctx context.Context) error {
 // choose goes back in time, and takes what was asked for.
 func (u *untrashing) choose(ctx context.Context) error {
 	var early []*removed // they cannot come back, so they do not say which removal is the last
-	stay := map[string]bool{}
 	for len(u.queue) > 0 {
 		e, last := heap.Pop(&u.queue).(*removed), u.last()
 		e.asked = !e.at.Before(u.since) && (last == nil || u.together(e, last))
@@ -263,7 +263,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 		case !e.asked && last != nil && slices.ContainsFunc(u.spans, func(s *adminpb.RemovalSpan) bool { return e.isIn(s) && last.isIn(s) }):
 			u.leave(notPut, e.path)
 		case !e.asked:
-			stay[e.path] = stay[e.path] || !hopeless
+			u.others[e.path] = u.others[e.path] || !hopeless
 		case hopeless && last == nil && !u.wide():
 			early = append(early, e)
 		default:
@@ -277,7 +277,7 @@ func (u *untrashing) choose(ctx context.Context) error {
 			u.take(e)
 		}
 	}
-	for path, missing := range stay {
+	for path, missing := range u.others {
 		if missing && u.gets[path] == nil {
 			u.stay = append(u.stay, path)
 		}
@@ -354,6 +354,8 @@ func (u *untrashing) take(e *removed) bool {
 		return true
 	case other != nil || u.today(e.path).Mode != 0:
 		u.leave(nameTaken, e.path)
+	case u.others[e.path] && !e.isDir():
+		u.leave(newerOne, e.path)
 	case e.Replaced && e != u.named && !u.all:
 		u.leave(outdated, e.path)
 	case e.in == nil || u.take(e.in):
