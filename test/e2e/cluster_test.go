@@ -154,6 +154,8 @@ func (p *process) alive() bool {
 
 // cluster is masters and chunk servers as processes of their own.
 type cluster struct {
+	expected string // a health code that waitHealthy accepts
+
 	dir     string
 	masters []*process
 	chunks  []*process
@@ -385,7 +387,8 @@ func (c *cluster) waitHealthy(timeout time.Duration) error {
 				up++
 			}
 		}
-		if s.Health != "ok" || s.Leader == "" || up != len(c.chunks) {
+		fine := s.Health == "ok" || len(s.Reasons) == 1 && s.Reasons[0].Code == c.expected
+		if !fine || s.Leader == "" || up != len(c.chunks) {
 			return fmt.Errorf("health %q, leader %q, %d of %d chunk servers up: %v", s.Health, s.Leader, up, len(c.chunks), s.Reasons)
 		}
 		return nil

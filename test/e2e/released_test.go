@@ -87,6 +87,7 @@ func openReleased(t *testing.T, archive string) (c *cluster, admins []string) {
 	must(t, runLine(inside(holder, "ip", "link", "set", "lo", "up")))
 	here := &host{ip: "127.0.0.1", holder: holder}
 	c = &cluster{dir: dir, hosts: &hosts{all: map[string]*host{"admin": here, "mount-1": here}}}
+	c.expected = "BACKUP_LATE" // no backup has run since the data was written
 	c.endWith(t)
 	masters, err := os.ReadFile(filepath.Join(dir, "masters"))
 	must(t, err)
