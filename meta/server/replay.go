@@ -205,10 +205,11 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 			})
 		}
 	}
-	if len(dropped) > 0 && err != nil { // a silent server may have the record that is missing before them
+	missing := len(dropped) > 0 || gapless < answered && writtenEnd(copies) > whole
+	if missing && err != nil { // a silent server may have the record
 		return nil, commit, false, err
-	} else if len(dropped) > 0 { // nothing tells these two causes apart
-		l.s.logger.Warn("the last writes to some files follow a record that no server has whole, and are dropped: a power cut tore it before its fsync, or all copies have rotted",
+	} else if missing { // nothing tells these two causes apart
+		l.s.logger.Warn("the last writes to some files are in or follow a record that no server has whole, and are dropped: a power cut tore it before its fsync, or all copies have rotted",
 			"session", c.Owner, "chunk", c.ID, "inodes", slices.Sorted(maps.Keys(dropped)))
 		if err := l.noteDropped(ctx, c.Owner, slices.Sorted(maps.Keys(dropped))); err != nil {
 			return nil, commit, false, err
@@ -265,6 +266,7 @@ type sealedCopy struct {
 	records   map[uint32]*chunkpb.IntentsReply_Record // with intents, by offset; nil when the server has not answered
 	ends      map[uint32]uint32                       // of all whole records, by offset
 	end       uint32                                  // of the records that follow the committed ones without a gap
+	written   uint32                                  // the end of the appends, whatever the disk has kept of them; 0: not known
 	recovered bool                                    // the server has restarted, so it may have had more records than it knows
 	err       error                                   // why it has not answered
 }
@@ -296,8 +298,9 @@ func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.
 	return copies
 }
 
-// last returns where the last record with intents ends. If that is behind end, the copy has a gap.
-func (x *sealedCopy) last() (end uint32) {
+// last returns where the last record ends that may have had intents. If that is behind end, the copy has a gap.
+func (x *sealedCopy) last() uint32 {
+	end := x.written
 	for _, r := range x.records {
 		end = max(end, r.End)
 	}
@@ -330,6 +333,16 @@ func syncedRecords(copies []sealedCopy, layout dfs.Layout) (all map[uint32]*chun
 		return have < layout.Data() || never && have < layout.MinWrite()
 	})
 	return all, doubt
+}
+
+// writtenEnd returns the end up to which all servers that remember their appends had the records; 0 if none does.
+func writtenEnd(copies []sealedCopy) (end uint32) {
+	for _, x := range copies {
+		if x.written != 0 {
+			end = min(cmp.Or(end, x.written), x.written)
+		}
+	}
+	return end
 }
 
 // readableEnd returns the end up to which each record is whole in as many copies as it takes to read it. A record behind it was
@@ -404,7 +417,9 @@ func (l *leadership) sealedRecords(ctx context.Context, server *dfs.Server, c *m
 			}
 		}
 		if r.Next <= from {
-			x.recovered = r.Recovered
+			if x.recovered = r.Recovered; !x.recovered {
+				x.written = r.End
+			}
 			return x, nil
 		}
 		from = r.Next
