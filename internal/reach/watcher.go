@@ -320,6 +320,9 @@ func (w *Watcher) learn(reply *metapb.ReportPeersReply) {
 // send returns the first reply of a master; nil if none answers in time.
 func (w *Watcher) send(ctx context.Context, req *metapb.ReportPeersRequest) *metapb.ReportPeersReply {
 	addrs := w.cfg.Masters()
+	if len(addrs) == 0 && w.cfg.Own != nil { // the only master
+		return &metapb.ReportPeersReply{}
+	}
 	replies := make(chan *metapb.ReportPeersReply, len(addrs))
 	for _, addr := range addrs {
 		w.wg.Go(func() {

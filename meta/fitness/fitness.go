@@ -131,6 +131,7 @@ func (s *Service) Run(ctx context.Context) {
 	defer wg.Wait()
 	defer s.relays.wait()
 	wg.Go(func() { s.watcher.Run(ctx) })
+	wg.Go(func() { s.patrol(ctx) })
 	wg.Go(func() { s.cfg.Disk.probe(ctx) })
 	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger(), s.cfg.Group.Node().Reads()) })
 	summed := wait.NewKick()

@@ -8,10 +8,30 @@ import (
 
 	"dfs"
 	"dfs/internal/reach"
+	"dfs/internal/wait"
 )
 
 // Suspect has a chunk server probed that has failed a call of this master.
 func (s *Service) Suspect(server dfs.NodeID) { s.watcher.Suspect(reach.Peer{Server: server}) }
+
+// patrol has the leader probe the chunk servers in turn. It seldom calls them, so a broken path would show only when a replay
+// or a check needs it. While it has a broken path, it probes enough of them to tell whether it is stranded.
+func (s *Service) patrol(ctx context.Context) {
+	for turn := 0; wait.For(ctx, reach.ReportEvery); {
+		if !s.cfg.Group.Node().Status().Leading {
+			continue
+		}
+		m, count := s.cfg.Group.Map(), 1
+		lost := s.board.current(time.Now())[reporter{daemon: s.cfg.ID}].peers
+		if slices.ContainsFunc(lost, func(id dfs.NodeID) bool { return m.Server(id) != nil }) {
+			count = reach.PeersMax
+		}
+		for range min(count, len(m.Servers)) {
+			turn++
+			s.Suspect(m.Servers[turn%len(m.Servers)].ID)
+		}
+	}
+}
 
 // stranded lists the masters that say that they cannot reach most chunk servers, although this one can. Such a leader could
 // not replay the fsyncs of a dead mount.
