@@ -57,6 +57,7 @@ type checking struct {
 	firstLost dfs.ChunkID
 	copies    VerifyCopies
 	salvager  OpenSalvager
+	suspect   func(dfs.NodeID)
 	withheld  func() query.WriterTest
 
 	mu     sync.Mutex
@@ -79,6 +80,7 @@ type VerifyCopies func(ctx context.Context, repair bool, report func(server, tex
 type Checker struct {
 	Copies   VerifyCopies
 	Withheld func() query.WriterTest // see lease.Table
+	Suspect  func(dfs.NodeID)        // see fitness.Service
 
 	running sync.Mutex // held while a check runs
 }
@@ -102,7 +104,7 @@ func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, salvager Open
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
 	c := &checking{g: t.Group(), trees: trees, masters: masters, salvager: salvager, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
-	c.lost, c.copies, c.withheld = map[dfs.ChunkID]*loss{}, k.Copies, k.Withheld
+	c.lost, c.copies, c.withheld, c.suspect = map[dfs.ChunkID]*loss{}, k.Copies, k.Withheld, k.Suspect
 	err := c.run(ctx)
 	var errno dfs.Errno
 	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {

@@ -96,11 +96,16 @@ func (c *checking) sendUntil(wg *sync.WaitGroup) {
 	}
 }
 
+// silence returns why a server has not answered this check; nil if it has.
+func (c *checking) silence(id dfs.NodeID) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.silent[id]
+}
+
 // verifyPart has one server read fragments. After a server has not answered, it is not asked again.
 func (c *checking) verifyPart(ctx context.Context, server *dfs.Server, part []target, repair bool) (bad []broken) {
-	c.mu.Lock()
-	lame := c.silent[server.ID]
-	c.mu.Unlock()
+	lame := c.silence(server.ID)
 	if lame == nil {
 		bad, lame = c.askVerify(ctx, server, part, repair)
 	}
@@ -110,6 +115,7 @@ func (c *checking) verifyPart(ctx context.Context, server *dfs.Server, part []ta
 	c.mu.Lock()
 	c.silent[server.ID] = lame
 	c.mu.Unlock()
+	c.suspect(server.ID)
 	bad = bad[:0]
 	for _, t := range part {
 		bad = append(bad, broken{t, dfs.ENODEV, fmt.Sprintf("its server does not answer: %v", lame)})

@@ -30,6 +30,7 @@ type loss struct {
 	damaged  uint32   // positions of which some pages may be readable
 	holes    []uint32 // see holes.of
 	away     []string // servers that may still have a fragment
+	unasked  []string // those of them that are up, and have not answered the leader
 	replaced []string // servers that are down, and may have had one
 	lacking  []string // servers that run without theirs
 
@@ -54,6 +55,8 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		f.Text += ", because a mount has ended whose last fsyncs are on servers that do not answer; if you give those servers up, these files may lack their last writes"
 	case len(l.holes) > 0:
 		f.Text += ", because their bytes were freed after the backup of the metadata"
+	case l.readable == nil && len(l.unasked) > 0 && bits.OnesCount32(l.whole)+len(l.unasked) >= id.Layout().Data():
+		f.Kind, f.Text = "doubtful", "these files could not be checked, and mounts may well read them; see 'dfs status' and check again, because these servers are up but do not answer the leader: "+strings.Join(l.unasked, ", ")
 	case l.readable != nil && len(l.away) == 0:
 		f.Text += ", because some of their bytes are damaged in all copies within reach; --repair saves the other files of this chunk"
 	case l.doubtful(id):
@@ -100,7 +103,9 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 		l.whole &^= 1 << b.position
 		switch server := m.Server(b.server); {
 		case server != nil && b.errno == dfs.ENODEV:
-			l.away = append(l.away, server.Name)
+			if l.away = append(l.away, server.Name); c.silence(b.server) != nil && repair.Serves(m, b.server) {
+				l.unasked = append(l.unasked, server.Name)
+			}
 		case repair.Serves(m, b.server):
 			if l.damaged |= 1 << b.position; b.errno == dfs.ENOENT {
 				remains = append(remains, b.target)
@@ -135,10 +140,7 @@ func (c *checking) noteReplaced(m *dfs.ClusterMap, chunks map[dfs.ChunkID]int) {
 
 // sendLosses reports the files that cannot be read.
 func (c *checking) sendLosses(ctx context.Context) error {
-	var withheld query.WriterTest
-	if c.req.Path == "" && c.req.Ino == 0 {
-		withheld = c.withheld()
-	}
+	withheld := c.withheld()
 	if len(c.lost) == 0 && withheld == nil {
 		return nil
 	}
@@ -150,7 +152,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	})
 	for _, id := range slices.Sorted(maps.Keys(files)) {
 		f := &finding{Finding: c.lost[id].finding(id)}
-		// Without --lost, the findings of the kind "damaged" have named the doubtful files.
+		// Without --lost, the findings of the kinds "damaged" and "unreachable" have named the doubtful files.
 		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost {
 			continue
 		}

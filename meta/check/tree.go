@@ -21,7 +21,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// tree checks the chunks of one file, or of all files in a folder tree.
+// tree checks the chunks of one file, or of all files in a folder tree with its trash and snapshots.
 func (c *checking) tree(ctx context.Context) error {
 	r, err := c.readTree(ctx)
 	switch errno := dfs.Errno(r.GetErrno()); {
@@ -98,19 +98,14 @@ func (r Trees) await(ctx context.Context, top dfs.Ino, began uint64, joins bool)
 
 func (r Trees) read(ctx context.Context, top dfs.Ino) (*metapb.TreeRowsReply, error) {
 	out, chunks := &metapb.TreeRowsReply{}, map[dfs.ChunkID]bool{}
-	err := errand.Read(ctx, r.Group.Node(), func(rows meta.Reader, _ store.Position) error {
-		v := meta.NewView(rows)
-		return query.Tree(v, top, func(ino dfs.Ino, dir bool) error {
-			if out.Files++; dir {
-				return nil
+	err := errand.Read(ctx, r.Group.Node(), func(rows meta.Reader, _ store.Position) (err error) {
+		out.Files, err = query.ExtentsBelow(meta.NewView(rows), top, func(e dfs.Extent) error {
+			if chunks[e.Chunk] = true; len(chunks) > checkPathMax {
+				return dfs.E2BIG
 			}
-			return v.EachExtentOf(ino, func(e dfs.Extent) error {
-				if chunks[e.Chunk] = true; len(chunks) > checkPathMax {
-					return dfs.E2BIG
-				}
-				return nil
-			})
+			return nil
 		})
+		return err
 	})
 	if errno, is := errors.AsType[dfs.Errno](err); is {
 		return &metapb.TreeRowsReply{Errno: uint32(errno)}, nil

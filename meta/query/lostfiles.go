@@ -19,15 +19,25 @@ const stillPresent = math.MaxUint64
 
 func (l lifetime) has(snapshot uint64) bool { return l.born < snapshot && snapshot <= l.last }
 
+// overlap returns the time that two lifetimes share, if there is any.
+func (l lifetime) overlap(o lifetime) (lifetime, bool) {
+	both := lifetime{max(l.born, o.born), min(l.last, o.last)}
+	return both, both.born < both.last
+}
+
 // eachLifetime calls fn for the old and the present rows of a kind.
 func eachLifetime(v meta.View, kind byte, fn func(k, row []byte, l lifetime) error) error {
-	err := meta.EachOld(v.Rows, row.Key0(kind), row.Key0(kind+1), func(k []byte, born, last uint64, row []byte) (bool, error) {
+	return eachBetween(v, row.Key0(kind), row.Key0(kind+1), fn)
+}
+
+func eachBetween(v meta.View, lo, hi []byte, fn func(k, row []byte, l lifetime) error) error {
+	err := meta.EachOld(v.Rows, lo, hi, func(k []byte, born, last uint64, row []byte) (bool, error) {
 		return true, fn(k, row, lifetime{born, last})
 	})
 	if err != nil {
 		return err
 	}
-	return v.Rows.Scan(row.Key0(kind), row.Key0(kind+1), func(k, stored []byte) (bool, error) {
+	return v.Rows.Scan(lo, hi, func(k, stored []byte) (bool, error) {
 		born, _ := row.CutBorn(stored)
 		return true, fn(k, stored, lifetime{born, stillPresent})
 	})
@@ -52,14 +62,18 @@ type WriterTest func(dfs.Ino, dfs.SessionID, dfs.Layout) bool
 // FilesWith returns, by chunk, the paths at which programs find the extents for which match holds. A file whose present
 // bytes match appears with each of its names, or with its place in the trash. If only an older version matches, the path
 // leads into the newest snapshot with that version. It reads all extents, inodes and names.
-// The files for which also holds, unless it is nil, appear under chunk 0. A top other than 0 limits all to its Tree.
+// The files for which also holds, unless it is nil, appear under chunk 0. A top other than 0 limits all to its tree, with trash and snapshots.
 func FilesWith(v meta.View, top dfs.Ino, match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
 	files, err := usesByFile(v, match, also)
 	if all := files; err == nil && top != 0 && len(all) > 0 {
-		files = map[dfs.Ino]map[dfs.ChunkID][]lifetime{}
-		err = Tree(v, top, func(ino dfs.Ino, _ bool) error {
-			if all[ino] != nil {
-				files[ino] = all[ino]
+		files = fileUses{}
+		err = eachBelow(v, top, func(m member) error {
+			for chunk, times := range all[m.ino] {
+				for _, l := range times {
+					if both, ok := l.overlap(m.lifetime); ok {
+						files.note(m.ino, chunk, both)
+					}
+				}
 			}
 			return nil
 		})
@@ -96,8 +110,18 @@ func FilesWith(v meta.View, top dfs.Ino, match func(dfs.Extent) bool, also Write
 	return out, nil
 }
 
+// fileUses says when files had bytes in chunks.
+type fileUses map[dfs.Ino]map[dfs.ChunkID][]lifetime
+
+func (f fileUses) note(ino dfs.Ino, chunk dfs.ChunkID, l lifetime) {
+	if f[ino] == nil {
+		f[ino] = map[dfs.ChunkID][]lifetime{}
+	}
+	f[ino][chunk] = append(f[ino][chunk], l)
+}
+
 // usesByFile finds out when each file had matching extents in each chunk.
-func usesByFile(v meta.View, match func(dfs.Extent) bool, also WriterTest) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
+func usesByFile(v meta.View, match func(dfs.Extent) bool, also WriterTest) (fileUses, error) {
 	bodies := map[uint64]map[chunkUse]bool{}
 	err := eachLifetime(v, row.KindExtent, func(k, row []byte, l lifetime) error {
 		return meta.EachRecord(k, row, func(body dfs.Ino, e dfs.Extent) error {
@@ -113,21 +137,15 @@ func usesByFile(v meta.View, match func(dfs.Extent) bool, also WriterTest) (map[
 	if err != nil || len(bodies) == 0 && also == nil {
 		return nil, err
 	}
-	files := map[dfs.Ino]map[dfs.ChunkID][]lifetime{}
-	note := func(ino dfs.Ino, chunk dfs.ChunkID, l lifetime) {
-		if files[ino] == nil {
-			files[ino] = map[dfs.ChunkID][]lifetime{}
-		}
-		files[ino][chunk] = append(files[ino][chunk], l)
-	}
+	files := fileUses{}
 	return files, eachLifetime(v, row.KindInode, func(k, stored []byte, l lifetime) error {
 		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), stored)
 		if err == nil && also != nil && l.last == stillPresent && in.Writer.Session != 0 && also(in.Ino, in.Writer.Session, in.Layout) {
-			note(in.Ino, 0, l)
+			files.note(in.Ino, 0, l)
 		}
 		for use := range bodies[in.BodyOf()] {
-			if both := (lifetime{max(l.born, use.born), min(l.last, use.last)}); both.born < both.last {
-				note(in.Ino, use.chunk, both)
+			if both, ok := l.overlap(use.lifetime); ok {
+				files.note(in.Ino, use.chunk, both)
 			}
 		}
 		return err

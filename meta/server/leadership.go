@@ -95,7 +95,7 @@ func (s *Server) serveTerm(t *group.Term) {
 		CutOff: s.fitness.CutOff, Barred: func(id dfs.SessionID, inos []dfs.Ino) []dfs.Ino { return l.mirrors.Barred(id, inos) },
 	})
 	l.copies = copies.New(t, s.errands.Maker)
-	l.checks.Copies = l.copies.Verify
+	l.checks.Copies, l.checks.Suspect = l.copies.Verify, l.s.fitness.Suspect
 	l.checks.Withheld = func() query.WriterTest { return l.leases.Withheld() }
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()

@@ -14,8 +14,10 @@ import (
 )
 
 // lostFiles returns what 'dfs check --lost' lists.
-func (c *Cluster) lostFiles() (paths []string) {
-	found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true})
+func (c *Cluster) lostFiles() []string { return c.lostBelow(0) }
+
+func (c *Cluster) lostBelow(top dfs.Ino) (paths []string) {
+	found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true, Ino: uint64(top)})
 	for _, f := range found {
 		paths = append(paths, f.Files...)
 	}
@@ -99,6 +101,11 @@ func TestLostFilesHaveTheirPathsInSnapshotsAndTrash(t *testing.T) {
 		}
 		u.rmdir(bin, "sub")
 		want := []string{"/.dfs-snapshots/all/emptied", "/.dfs-snapshots/all/removed", "/bin/.dfs-trash/f", "/bin/.dfs-trash/sub/f", "/home/.dfs-snapshots/own/f", "/linked", "/second"}
+		snapshots := u.find(home, dfs.SnapshotsLongName)
+		below := map[dfs.Ino][]string{
+			dfs.RootIno: want, bin: want[2:4], u.find(bin, dfs.TrashLongName): want[2:4],
+			home: want[4:5], snapshots: want[4:5], u.find(snapshots, "own"): want[4:5], u.find(snapshots, "all"): nil,
+		}
 		for _, path := range want {
 			u.reads(path, content(1, 5000))
 		}
@@ -108,6 +115,11 @@ func TestLostFilesHaveTheirPathsInSnapshotsAndTrash(t *testing.T) {
 		}
 		if c.lose("chunk-3"); !slices.Equal(c.lostFiles(), want) {
 			t.Errorf("the check lists %v, want %v", c.lostFiles(), want)
+		}
+		for top, want := range below {
+			if got := c.lostBelow(top); !slices.Equal(got, want) {
+				t.Errorf("below %#x the check lists %v, want %v", top, got, want)
+			}
 		}
 	})
 }

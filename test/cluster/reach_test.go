@@ -15,6 +15,7 @@ import (
 	"dfs/client"
 	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
+	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -106,6 +107,39 @@ func TestStatusNamesAMountThatLosesAllLargePackets(t *testing.T) {
 		c.names("PEER_UNREACHABLE", "anna")
 		time.Sleep(time.Minute)
 		c.names("PEER_UNREACHABLE", "anna")
+	})
+}
+
+func TestIdleLeaderWithoutChunkServersHandsOver(t *testing.T) {
+	onPaths(t, Options{Masters: 3, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		leader := c.Leader()
+		p.fail(leader, "chunk-1", pathDropsCalls)
+		c.names("PEER_UNREACHABLE", leader, "chunk-1")
+		if c.Leader() != leader {
+			t.Error("one broken path has moved the leader")
+		}
+		p.fail(leader, "chunk-2", pathDropsCalls)
+		p.fail(leader, "chunk-3", pathDropsCalls)
+		if time.Sleep(30 * time.Second); c.Leader() == leader {
+			t.Error("the leader stays")
+		}
+		p.mend()
+		c.forgets()
+	})
+}
+
+func TestOnlyMasterWithoutChunkServersCallsNoFileLost(t *testing.T) {
+	onPaths(t, Options{Masters: 1, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		c.briefly(t, func(u user) { u.writeFile("/f", content(1, 5000)) })
+		for _, s := range c.chunks {
+			p.fail("master-1", s.name, pathDropsCalls)
+		}
+		if found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true}); len(found) != 1 || found[0].Kind != "doubtful" {
+			t.Errorf("the check finds %v", found)
+		}
+		c.names("PEER_UNREACHABLE", "master-1", "chunk-1")
+		p.mend()
+		c.forgets()
 	})
 }
 
