@@ -15,7 +15,10 @@ const (
 	reliefMargin = 32       // a plan frees this part of a server's space beyond the end of the shortage
 	reliefBytes  = 64 << 20 // refused writers get history if a server then has so much free,
 	reliefPart   = 64       // or this part of its space
-	tightBytes   = 16 << 30 // a server with more free space cannot fill up before the mounts hear of it
+
+	// Mounts hear of the free space some seconds late, and have buffered more. A server's margin for that is a part of its size.
+	tightPart          = 16
+	tightMin, tightMax = 4 << 30, 16 << 30
 )
 
 // freeSpace is the space of the chunk servers of one class that take writes.
@@ -35,7 +38,7 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap, c dfs.Class) (f freeSpace) {
 			f.servers = append(f.servers, x)
 		}
 	}
-	if slices.ContainsFunc(f.servers, repair.NearlyFull) {
+	if slices.ContainsFunc(f.servers, repair.NearlyFull) || slices.ContainsFunc(f.servers, isTight) {
 		for _, s := range m.Servers {
 			if s.Class == c && (s.State == dfs.ServerUp || s.State == dfs.ServerDown && !s.Leaving) {
 				f.away++
@@ -68,10 +71,14 @@ func (f freeSpace) needy(refused bool) bool {
 // short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
 func (f freeSpace) short() bool { return f.tooFew(repair.NearlyFull) }
 
-// tight is short, except for large servers. Servers that are away take no writes.
+// tight reports whether too few servers are sure to have room for buffered writes. Those that are away take none.
 func (f freeSpace) tight() bool {
 	f.away = 0
-	return f.tooFew(func(m gossip.Member) bool { return repair.NearlyFull(m) && m.Free < tightBytes })
+	return f.tooFew(isTight)
+}
+
+func isTight(m gossip.Member) bool {
+	return m.Free < min(max(m.Total/tightPart, tightMin), tightMax) && m.Trouble&(gossip.DiskHung|gossip.DiskUnreadable) == 0
 }
 
 func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {

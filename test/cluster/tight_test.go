@@ -24,7 +24,10 @@ func (c *Cluster) leaveOnAll(bytes int) {
 func TestFirstCloseOnFullServersFails(t *testing.T) {
 	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
 		a := user{t, "A", c.Client()}
-		c.leaveOnAll(0)
+		c.leaveOnAll(1 << 30)
+		for _, s := range c.chunks {
+			c.leave(s, 0) // sooner than the mount can hear of it
+		}
 		f := a.file(dfs.RootIno, "copy")
 		defer f.Release()
 		a.write(f, content(1, 30_000), 0)
