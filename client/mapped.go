@@ -111,8 +111,11 @@ func (f *File) writeUnder(ctx context.Context, n *lease.Entry, p []byte, off int
 	l.Mu.Unlock()
 	var base []byte
 	if exclusive {
-		if done, err := f.writeHere(ctx, n, p, off); done {
-			return len(p), err
+		if done, err := f.writeHere(ctx, n, p, off); done && err != nil {
+			in.fs.kernel.Disown(in.ino)
+			return 0, err // the kernel knows no short write of a page
+		} else if done {
+			return len(p), nil
 		}
 	} else {
 		base = make([]byte, len(p))

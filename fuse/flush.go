@@ -1,9 +1,13 @@
 package fuse
 
 import (
+	"cmp"
 	"errors"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"dfs/internal/procfs"
 )
 
 // Flush is close(2) of one descriptor. When it returns, every mount sees what was written. It
@@ -21,8 +25,25 @@ func (fs *fileSystem) Flush(cancel <-chan struct{}, input *gofuse.FlushIn) (stat
 	f.endWrite(input.Pid)
 	err := f.Flush(r)
 	fs.noteReported(f, err)
+	err = f.closeError(input.Pid, err)
 	// Whether or not the bytes are written back, the process has closed a descriptor.
 	err = errors.Join(err, f.CloseLocks(r, input.LockOwner))
 	fs.markLocked(f)
 	return r.status(err)
+}
+
+// closeError keeps the error of a lost write until a close(2) has returned it. The kernel also closes descriptors in exec, exit
+// and dup2, and ignores errors there. So a child of the writer would swallow it.
+func (h *fileHandle) closeError(thread uint32, err error) error {
+	if err != nil && !h.Clean() { // the bytes still wait
+		return err
+	}
+	h.dirtyMu.Lock()
+	defer h.dirtyMu.Unlock()
+	if err, h.unheard = cmp.Or(err, h.unheard), nil; err != nil {
+		if call, _ := procfs.Call(thread); call != unix.SYS_CLOSE && call != -1 {
+			h.unheard = err
+		}
+	}
+	return err
 }

@@ -179,8 +179,9 @@ type fileHandle struct {
 	slot     int         // in the takeover state; -1: none
 
 	dirtyMu    sync.Mutex
-	dirty      bool // as the takeover state says
-	unreported bool // an earlier process has lost bytes, and no program has learnt of it
+	dirty      bool  // as the takeover state says
+	unreported bool  // an earlier process has lost bytes, and no program has learnt of it
+	unheard    error // see closeError
 
 	calls     caller.WriteCalls
 	appends   appendOrder

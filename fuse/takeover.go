@@ -380,7 +380,7 @@ func (fs *fileSystem) noteReported(h *fileHandle, err error) {
 		return
 	}
 	h.dirtyMu.Lock()
-	h.unreported = false
+	h.unreported, h.unheard = false, nil
 	h.dirtyMu.Unlock()
 }
 

@@ -25,11 +25,11 @@ func TestFirstCloseOnFullServersFails(t *testing.T) {
 	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
 		a := user{t, "A", c.Client()}
 		c.leaveOnAll(1 << 30)
-		for _, s := range c.chunks {
-			c.leave(s, 0) // sooner than the mount can hear of it
-		}
 		f := a.file(dfs.RootIno, "copy")
 		defer f.Release()
+		a.put(f, content(1, 100), 0)
+		is(a, "written back, as the rest can fill in seconds", f.Clean(), true)
+		c.leaveOnAll(0)
 		a.write(f, content(1, 30_000), 0)
 		a.want("close", f.Flush(t.Context()), dfs.ENOSPC)
 	})
