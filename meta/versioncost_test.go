@@ -1,0 +1,66 @@
+package meta_test
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"testing"
+
+	"dfs"
+	. "dfs/meta"
+	"dfs/meta/keys"
+	"dfs/meta/versions"
+	"dfs/object"
+)
+
+var deletedKeys = flag.Int("deleted", 3000, "keys with an old version and a delete marker in TestCostOfVersions")
+
+func TestCostOfVersionsFollowsTheAnswer(t *testing.T) {
+	const page = 400
+	b := newBench(t)
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Entries: []Entrance{{}}})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
+	var numbers Range
+	put := func(key string) Spot {
+		if numbers.Len() == 0 {
+			numbers = b.do(&GrantIDs{Inodes: true}).Inodes
+		}
+		op := &Publish{Spot: Spot{Folder: dfs.RootIno, Key: key}, Ino: dfs.Ino(numbers.From), Layout: dfs.DefaultLayout, Digest: object.Digest{ETag: "x"}}
+		numbers.From++
+		b.do(op)
+		return op.Spot
+	}
+	for i := range page {
+		put(fmt.Sprintf("%03d", i))
+	}
+	rows, v := 0, b.view()
+	v.Rows = countedRows{v.Rows, &rows}
+	costs := func() (list [2]int) {
+		k, err := keys.Open(v, &keys.Scope{Path: "/"})
+		for i, read := range []func(keys.Query) (keys.Page, error){k.List, k.ListVersions} {
+			rows = 0
+			p, listErr := read(keys.Query{Limit: page})
+			if err = cmp.Or(err, listErr, k.Describe(p.Keys)); err != nil || len(p.Keys) != page {
+				t.Fatalf("%d keys, %v", len(p.Keys), err)
+			}
+			list[i] = rows
+		}
+		return list
+	}
+	before := costs()
+	for i := range *deletedKeys {
+		b.do(&Unpublish{Spot: put(fmt.Sprintf("%03d-%07d", i*page / *deletedKeys, i)), Bucket: dfs.RootIno})
+	}
+	after := costs()
+	if t.Logf("pages of objects and of versions read %v rows, and %v beside the deleted keys", before, after); after[0] != before[0] || after[1] > before[1]+page {
+		t.Fail()
+	}
+
+	top, err := v.ExistingInode(dfs.RootIno)
+	k, keyErr := versions.At(v.Rows, top, "a/b/c/")
+	rows = 0
+	if _, pickErr := k.Pick(0, top, 0, nil); cmp.Or(err, keyErr, pickErr) != nil || rows > 1 {
+		t.Errorf("the current version of a deep key takes %d rows: %v", rows, cmp.Or(err, keyErr, pickErr))
+	}
+}
