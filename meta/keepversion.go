@@ -29,7 +29,7 @@ func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
 	if !ok || k == nil {
 		return nil, err
 	} else if in.IsDir() {
-		return nil, k.LeaveFolder(tx.t, in, dir, tx.c.Time)
+		return nil, k.LeaveFolder(tx.t, in, tx.c.Time)
 	}
 	tx.vacated = append(tx.vacated, vacated{k, dir, part})
 	return k, nil

@@ -11,10 +11,12 @@ import (
 // OldRights bounds the permissions of an object that is copied from a snapshot or an old version. That is how users of S3 restore a file, so the
 // copy must get no reader whom the original kept out. The zero value bounds nothing.
 type OldRights struct {
-	Mode   uint32 // with the type
-	GID    uint32
-	ACL    []byte
-	Closed uint32 // so many of the key's last folders are private if the copy makes them
+	Mode     uint32 // with the type
+	GID      uint32
+	ACL      []byte
+	Closed   uint32 // so many of the key's last folders are private if the copy makes them
+	Restores bool   // an old version returns to its key. No umask applies, and root gives it back to UID
+	UID      uint32
 }
 
 const groupAndOthers = 0o077
@@ -31,7 +33,7 @@ func (o *Publish) setRights(tx *tx, in, dir *row.Inode, p *publishing) (err erro
 	if p.replaces() && !old.Restricts() && !o.Uploads && tx.memo.level >= TrustLevel {
 		return p.keepRights(tx, in)
 	}
-	if p.replaces() || !old.Restricts() {
+	if p.replaces() || !old.Restricts() && !(old.Restores && (root(&tx.c.Cred) || inGroup(&tx.c.Cred, old.GID))) {
 		err = p.setRights(tx, in, dir, o.Umask)
 	} else {
 		if root(&tx.c.Cred) || inGroup(&tx.c.Cred, old.GID) {
@@ -39,6 +41,8 @@ func (o *Publish) setRights(tx *tx, in, dir *row.Inode, p *publishing) (err erro
 		}
 		if acl = old.ACL; len(acl) > 0 {
 			in.Mode, err = dfs.TypeFile|old.Mode&0o777, tx.putXattr(in, dfs.XattrAccessACL, acl)
+		} else if old.Restores {
+			in.Mode = dfs.TypeFile | old.Mode&0o777
 		} else {
 			in.Mode &^= o.Umask & 0o777
 		}

@@ -279,7 +279,7 @@ func (o *Publish) makeFolders(tx *tx, w *Way, p *publishing) (dir *row.Inode, ke
 	}
 	for part, rest := object.Cut(key); object.IsFolder(part) && err == nil; part, rest = object.Cut(key) {
 		dir, err = o.makeFolder(tx, dir, object.Name(part), part, strings.Count(key, "/") <= int(o.Rights.Closed))
-		if key = rest; err == nil && p.heir != nil && o.Rights.Closed == 0 {
+		if key = rest; err == nil && p.heir != nil && (o.Rights.Closed == 0 || o.Rights.Restores) {
 			dir.UID, dir.GID = p.heir.UID, p.heir.GID
 		}
 	}
@@ -331,6 +331,8 @@ func (o *Publish) name(tx *tx, in, dir *row.Inode, part string, p *publishing) (
 // the user could as well have written into it. What root adds belongs to the owner of the folder.
 func (o *Publish) heirOf(r *KeyReader, dir, old *row.Inode, level uint32) (*row.Inode, error) {
 	switch {
+	case o.Rights.Restores && root(r.Cred) && !o.Uploads && (old == nil || o.Rights.Restricts()):
+		return &row.Inode{Attr: dfs.Attr{UID: o.Rights.UID, GID: o.Rights.GID}}, nil
 	case level < TrustLevel || o.Uploads || o.Rights.Restricts():
 	case old != nil && old.IsFile():
 		if err := r.V.May(old, r.Cred, MayWrite); err != nil && old.UID != r.Cred.UID {

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 )
 
@@ -70,6 +71,10 @@ func (o *Unpublish) removeKey(tx *tx, r *KeyReader, w *Way) error {
 	if err = tx.dropKeys(dir, found.files...); o.Key == "" {
 		err = cmp.Or(err, tx.unmark(dir))
 	}
+	return cmp.Or(err, o.dropFolders(tx, dir, parents))
+}
+
+func (o *Unpublish) dropFolders(tx *tx, dir *row.Inode, parents []*row.Inode) (err error) {
 	for i, parent := range parents {
 		err, dir = cmp.Or(err, tx.dropKeys(parent, occupant{o.Above[i].Name, dir})), parent
 	}
@@ -100,7 +105,9 @@ func (o *Unpublish) emptied(tx *tx, r *KeyReader, dir *row.Inode, found *occupan
 		}
 		if set, err := tx.hasSettings(dir, parent); err != nil || set && own && bare {
 			return nil, orVerdict(err, object.Stays)
-		} else if set {
+		} else if guards, err := versions.Guards(tx.t, dir, parent, o.Pick.Version == 0 && len(found.files) > 0); err != nil {
+			return nil, err
+		} else if set || guards {
 			break
 		}
 		if !r.Uploads || !dir.S3.Uploads {

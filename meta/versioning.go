@@ -96,7 +96,10 @@ func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key,
 		err = o.removeKey(tx, r, w)
 	}
 	if err == nil && p.Old != nil {
-		err = tx.dropVersion(k, p.Old)
+		if err = tx.dropVersion(k, p.Old); err == nil && w.Dir.S3.Spent && o.Key != "" { // it may have stayed for this version
+			parents, failure := o.emptied(tx, r, w.Dir, &occupants{})
+			err = cmp.Or(FailureOf(failure), o.dropFolders(tx, w.Dir, parents))
+		}
 	}
 	return rep, err
 }
@@ -107,7 +110,7 @@ func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked
 	in, rowErr := tx.stale(picked.Next.Ino)
 	if err = cmp.Or(err, rowErr, k.ReadNotes()); err != nil || in.Ino != o.Next {
 		return orVerdict(err, object.Moved)
-	} else if !k.Admits(picked.Next, r.Cred.UID) {
+	} else if !k.Admits(picked.Next, r.Cred.UID) || !k.Keeps(in) && !k.Owns(in, r.Cred.UID) && r.V.May(in, r.Cred, MayWrite) != nil { // the next DELETE would end it
 		return dfs.EACCES
 	}
 	dir, part, maker := w.Dir, w.Key, &Publish{Umask: o.Umask}
@@ -115,11 +118,11 @@ func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked
 		if dir, part, err = maker.makeFolders(tx, w, &p); err != nil {
 			return err
 		}
-		p.free = object.Name(part)
+		p.free, err = object.Name(part), k.RestoreFolders(picked.Next, dir, w.Dir, tx.inode)
 	}
 	if k.LostGate(picked.Next) { // else the file would get new readers
 		in.Mode &^= groupAndOthers
-		err = tx.chmodACL(in)
+		err = cmp.Or(err, tx.chmodACL(in))
 	}
 	tx.doomed, in.Nlink, in.Area, in.S3.Versions.Bucket, in.S3.Versions.Key = picked.In, 1, dir.Area, 0, ""
 	tx.keeper.noteNamed(in)

@@ -83,10 +83,12 @@ func (k *Bucket) MayAge(key string, file *dfs.Attr, to dfs.Layout) bool {
 func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRights, err error) {
 	if k.slot == 0 && !o.Old {
 		return r, nil
-	} else if o.lostGate {
-		return meta.OldRights{Mode: dfs.TypeFile | o.Attr.Mode&0o700, Closed: uint32(strings.Count(key, "/"))}, nil
-	} else if o.Old && key == target && k.hasRightsOf(key, o) {
-		return r, nil // as any other write, it keeps the owner
+	}
+	if r.Restores, r.UID = o.Old && key == target, o.Attr.UID; o.lostGate {
+		r.Mode, r.GID, r.Closed = dfs.TypeFile|o.Attr.Mode&0o700, o.Attr.GID, uint32(strings.Count(key, "/"))
+		return r, nil
+	} else if r.Restores && k.hasRightsOf(key, o) {
+		return meta.OldRights{}, nil // as any other write, it keeps the owner
 	}
 	then, err := k.gatesTo(key)
 	var now []access.Gate

@@ -288,7 +288,7 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 
 // rightsOf returns what bounds the permissions of a new object. Masters of older levels know only the umask.
 func (b *batch) rightsOf(c *metapb.ObjectChange) (_ meta.OldRights, umask uint32) {
-	old := meta.OldRights{Mode: c.Rights.GetMode(), GID: c.Rights.GetGid(), ACL: c.Rights.GetAcl(), Closed: c.Rights.GetClosed()}
+	old := meta.OldRights{Mode: c.Rights.GetMode(), GID: c.Rights.GetGid(), ACL: c.Rights.GetAcl(), Closed: c.Rights.GetClosed(), Restores: c.Rights.GetRestores(), UID: c.Rights.GetUid()}
 	if umask = c.Scope.GetActor().GetUmask(); b.group.Node().Level() >= meta.TrustLevel {
 		return old, umask
 	} else if old.Restricts() {

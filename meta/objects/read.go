@@ -65,7 +65,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		out.Extents, out.More, out.Xattrs = rpc.ExtentsToProto(o.Extents), o.More, rpc.XattrsToProto(o.Xattrs)
 	}
 	if old.Mode != 0 {
-		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed}
+		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed, Restores: old.Restores, Uid: old.UID}
 	}
 	return out, nil
 }

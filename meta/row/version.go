@@ -70,7 +70,9 @@ type OldVersion struct {
 	UID  uint32  // of the file, or of the version below a marker, or of its maker
 	Gate dfs.Ino // the deepest folder of the key that kept some users out; 0: none
 
-	Marker dfs.Ino // of a delete marker: an empty file, by which it counts for quotas
+	Marker  dfs.Ino // of a delete marker: an empty file, by which it counts for quotas
+	Nanos   uint32  // within Time
+	Folders string  // mode, owner and group of each folder of the key, the deepest first
 }
 
 // VersionKey returns a key of KindVersion or KindVersionID.
@@ -81,10 +83,10 @@ func VersionKey(kind byte, bucket dfs.Ino, key string, n uint64) []byte {
 // Encode appends the stored value to b.
 func (o *OldVersion) Encode(b []byte) []byte {
 	b = append(b, Version)
-	for _, n := range [...]uint64{uint64(o.ID), uint64(o.Ino), uint64(o.Time), uint64(o.UID), uint64(o.Gate), uint64(o.Marker)} {
+	for _, n := range [...]uint64{uint64(o.ID), uint64(o.Ino), uint64(o.Time), uint64(o.UID), uint64(o.Gate), uint64(o.Marker), uint64(o.Nanos)} {
 		b = binary.AppendUvarint(b, n)
 	}
-	return b
+	return AppendString(b, o.Folders)
 }
 
 // DecodeOldVersion reads a row of KindVersion.
@@ -96,7 +98,7 @@ func DecodeOldVersion(k, b []byte) (*OldVersion, error) {
 	o := &OldVersion{
 		Key: string(k[9 : len(k)-9]), Number: ^binary.BigEndian.Uint64(k[len(k)-8:]),
 		ID: object.VersionID(d.Uvarint()), Ino: dfs.Ino(d.Uvarint()), Time: int64(d.Uvarint()), UID: d.Uvarint32(), Gate: dfs.Ino(d.Uvarint()),
-		Marker: dfs.Ino(d.Uvarint()),
+		Marker: dfs.Ino(d.Uvarint()), Nanos: d.Uvarint32(), Folders: d.String(16 * object.KeyMax),
 	}
 	return o, d.Done()
 }

@@ -33,6 +33,7 @@ type Key struct {
 	Gate   dfs.Ino // see row.OldVersion
 
 	folders []dfs.Ino // of the key, as far as they exist
+	rights  []byte    // of those; see row.OldVersion.Folders
 	owner   uint32    // of the bucket
 	closed  int64     // see ReadNotes
 }
@@ -76,9 +77,10 @@ func At(r Reader, dir *row.Inode, rest string) (*Key, error) {
 		if err = cmp.Or(err, parentErr); err != nil || !ok || parent == nil {
 			return nil, err
 		}
-		if k.Gate == 0 && isGate(dir, parent) {
+		if k.Gate == 0 && isGate(dir) {
 			k.Gate = dir.Ino
 		}
+		k.rights = appendRights(k.rights, dir)
 		k.Text, k.folders, dir = part+k.Text, append(k.folders, dir.Ino), parent
 	}
 	if k.VersionRule, k.owner = dir.S3.Versions.Rule, dir.UID; k.VersionRule == nil || len(k.Text) > object.KeyMax {
@@ -193,10 +195,13 @@ func (k *Key) Find(id object.VersionID) (*row.OldVersion, error) {
 // Push adds the newest row of the key. It gives the row a new id if that has none, or one that is taken.
 func (k *Key) Push(w Writer, o *row.OldVersion, now dfs.Time) error {
 	newest, err := k.Newest(1)
-	if o.Number, o.Time, o.Gate = 1, now.Sec, k.Gate; len(newest) > 0 {
+	if o.Number, o.Time, o.Nanos, o.Gate = 1, now.Sec, uint32(now.Time().Nanosecond()), k.Gate; len(newest) > 0 {
 		if o.Number += newest[0].Number; o.Ino == 0 { // whoever sees a version must see the marker that hides it
 			o.UID = newest[0].UID
 		}
+	}
+	if o.Ino != 0 {
+		o.Folders = string(k.rights)
 	}
 	taken, findErr := k.Find(o.ID)
 	if o.ID == 0 || taken != nil {

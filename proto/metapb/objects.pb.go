@@ -985,6 +985,8 @@ type OldRights struct {
 	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
 	Acl           []byte                 `protobuf:"bytes,3,opt,name=acl,proto3" json:"acl,omitempty"`
 	Closed        uint32                 `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
+	Restores      bool                   `protobuf:"varint,5,opt,name=restores,proto3" json:"restores,omitempty"`
+	Uid           uint32                 `protobuf:"varint,6,opt,name=uid,proto3" json:"uid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1043,6 +1045,20 @@ func (x *OldRights) GetAcl() []byte {
 func (x *OldRights) GetClosed() uint32 {
 	if x != nil {
 		return x.Closed
+	}
+	return 0
+}
+
+func (x *OldRights) GetRestores() bool {
+	if x != nil {
+		return x.Restores
+	}
+	return false
+}
+
+func (x *OldRights) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
 	}
 	return 0
 }
@@ -2596,12 +2612,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x127\n" +
 	"\n" +
 	"versioning\x18\x03 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
-	"versioning\"[\n" +
+	"versioning\"\x89\x01\n" +
 	"\tOldRights\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
 	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
-	"\x06closed\x18\x04 \x01(\rR\x06closed\"}\n" +
+	"\x06closed\x18\x04 \x01(\rR\x06closed\x12\x1a\n" +
+	"\brestores\x18\x05 \x01(\bR\brestores\x12\x10\n" +
+	"\x03uid\x18\x06 \x01(\rR\x03uid\"}\n" +
 	"\x11HoldObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +

@@ -47,6 +47,7 @@ func (u *multipart) notedRights(ctx context.Context) (all *metapb.OldRights, _ e
 		}
 		if all != nil {
 			old.Mode, old.Closed = old.Mode&all.Mode, max(old.Closed, all.Closed)
+			old.Restores = old.Restores && all.Restores && old.Uid == all.Uid
 			if old.Gid != all.Gid || string(old.Acl) != string(all.Acl) {
 				old.Mode, old.Acl = dfs.TypeFile|0o600, nil
 			}

@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"testing"
 
 	"dfs/client/objects"
@@ -102,4 +104,52 @@ func TestSuspensionLetsNobodyElseDestroyAVersion(t *testing.T) {
 	must(t, s.root.Put("box/a", []byte("added"), "If-None-Match", "*"), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".").Put("box/b", []byte("eve")))
 	s.history("", "added - a eve - b")
 	s.check()
+}
+
+func TestVersionComesBackWithItsUsers(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.Chown("box", 1000, 1000))
+	rights := func() (text string) {
+		for _, name := range []string{"box/d", "box/d/e", "box/d/e/k"} {
+			a := s.attr(name)
+			text += fmt.Sprintf("%o %d:%d ", a.Mode, a.UID, a.GID)
+		}
+		return text
+	}
+	for _, umask := range []uint32{0o002, 0o007, 0o077} {
+		bob := s.key(&metapb.AccessKey{Id: fmt.Sprint("bob", umask), Actor: &metapb.Actor{Umask: umask}}, 1000, ".")
+		id, want := versionFrom(t, bob, http.MethodPut, "box/d/e/k", "text"), rights()
+		marker := versionFrom(t, bob, http.MethodDelete, "box/d/e/k", "")
+		shows(t, s.root, "box?delimiter=/", "Key|Prefix", "")
+		if must(t, remove(s.root, "box/d/e/k?versionId="+marker)); rights() != want {
+			t.Errorf("without the marker: %s, want %s", rights(), want)
+		}
+		if must(t, bob.Put("box/d/e/l", nil), remove(bob, "box/d/e/k"), s.root.Put("box/d/e/k", nil, "X-Amz-Copy-Source", "box/d/e/k?versionId="+id)); rights() != want {
+			t.Errorf("the copy: %s, want %s", rights(), want)
+		}
+		must(t, remove(bob, "box/d/e/k"), remove(bob, "box/d/e/l"))
+		for _, v := range slices.Backward(versionsIn(t, s.root, "")) {
+			must(t, remove(s.root, "box/"+v.Key+"?versionId="+v.VersionId))
+		}
+		refused(t, errOf(s.tree.Stat("box/d")), "no such")
+	}
+	s.check()
+}
+
+func TestEmptiedFolderGoesOnGuardingItsVersions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	team, eve := s.key(&metapb.AccessKey{Id: "team", Actor: &metapb.Actor{Umask: 0o007}}, 0, "."), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".")
+	must(t, s.tree.Chmod("box", 0o770), s.root.Put("box/open/k", nil), s.root.Put("box?versioning", versioningOf("Enabled")))
+	must(t, team.Put("box/closed/k", nil), remove(team, "box/closed/k"), s.tree.Chmod("box", 0o777))
+	shows(t, eve, "box?versions", "Key", "open/k")
+
+	marker := versionFrom(t, s.root, http.MethodDelete, "box/open/k", "")
+	refused(t, eve.Put("box/open/mine", nil), "AccessDenied")
+	must(t, s.tree.Remove("box/open"), s.tree.Mkdir("box/open", 0o700), s.tree.Remove("box/open"))
+	must(t, s.tree.Remove("box/closed"), s.root.Put("box/closed/new", nil), s.root.Put("box/closed/new", nil))
+	shows(t, eve, "box?versions", "Key", "closed/new closed/new open/k open/k")
+	must(t, s.root.Put("box?versioning", versioningOf("Suspended")), eve.Put("box/open/mine", nil))
+	refused(t, remove(eve, "box/open/k?versionId="+marker), "AccessDenied")
 }
