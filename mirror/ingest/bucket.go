@@ -165,7 +165,7 @@ func (w *keyWalk) add(ctx context.Context, o *minio.ObjectInfo) error {
 		}
 	}
 	if o.Size > 0 {
-		w.lose(w.here().path, errors.New("the bytes of an object whose key ends with a slash"))
+		w.lose(w.here().path(), errors.New("the bytes of an object whose key ends with a slash"))
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func (w *keyWalk) stepAside(ctx context.Context, part string) error {
 		err = w.fs.Rename(ctx, root, dir.Ino, name, dir.Ino, aside, 0)
 	}
 	if err != nil {
-		return fmt.Errorf("%q in the target: %w", path.Join(w.here().path, name), err)
+		return fmt.Errorf("%q in the target: %w", path.Join(w.here().path(), name), err)
 	}
 	return nil
 }

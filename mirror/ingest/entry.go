@@ -31,7 +31,6 @@ type entry struct {
 	tree.Record
 	job   *job
 	in    *entry
-	path  string
 	old   dfs.Attr // what the target had under the name
 	err   error    // why it is left out
 	lacks []error  // what its record lacks
@@ -60,10 +59,8 @@ type file interface {
 }
 
 func (j *job) newEntry(in *entry, kind tree.Kind, name string) *entry {
-	e := &entry{Record: tree.Record{Kind: kind, Name: name}, job: j, in: in, path: "."}
-	if e.Content = e; in != nil {
-		e.path = path.Join(in.path, name)
-	}
+	e := &entry{Record: tree.Record{Kind: kind, Name: name}, job: j, in: in}
+	e.Content = e
 	if folder.IsStaged(name) || name == dfs.SnapshotsLongName || name == dfs.TrashLongName {
 		e.Kind, e.err = tree.Put, errors.New("dfs reserves this name")
 	} else if len(name) > dfs.NameMax { // SMB counts characters, not bytes
@@ -71,6 +68,18 @@ func (j *job) newEntry(in *entry, kind tree.Kind, name string) *entry {
 	}
 	return e
 }
+
+// path is not stored, because all folders above an entry are in memory, and each would have its own.
+func (e *entry) path() string {
+	var names []string
+	for ; e != nil; e = e.in {
+		names = append(names, e.Name)
+	}
+	slices.Reverse(names)
+	return cmp.Or(path.Join(names...), ".")
+}
+
+func (e *entry) excluded() bool { return len(e.job.Exclude) > 0 && e.job.excludes(e.path()) }
 
 func entryOf(r *tree.Record) *entry { return r.Content.(*entry) }
 
@@ -138,7 +147,7 @@ func (j *job) check(ctx context.Context, files []folder.File) error {
 			defer j.buffers.put(buf)
 			for _, f := range run {
 				if err := j.readBack(ctx, entryOf(f.Record), f.Ino, *buf); err != nil {
-					return fmt.Errorf("read %q back: %w", entryOf(f.Record).path, err)
+					return fmt.Errorf("read %q back: %w", entryOf(f.Record).path(), err)
 				}
 				j.advance(func(p *transfer.Progress) { p.Copied.Files++ })
 			}

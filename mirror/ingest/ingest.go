@@ -155,15 +155,15 @@ func (j *job) source(from origin) tree.Source {
 		var held *entry
 		return from.feed(ctx, func(e *entry) error {
 			for _, err := range e.lacks {
-				j.lose(e.path, err)
+				j.lose(e.path(), err)
 			}
 			switch {
-			case e.err != nil && (e.path == "." && e.Kind == tree.Enter || isFatal(e.err)):
+			case e.err != nil && (e.in == nil || isFatal(e.err)):
 				return e.err
 			case e.err != nil:
-				j.skip(e.path, e.err)
+				j.skip(e.path(), e.err)
 				return nil
-			case e.Kind == tree.Enter && e.path == ".":
+			case e.in == nil:
 				held = e
 				return nil
 			case held != nil && e.Kind == tree.Leave && j.Delete && held.old.Size > 0:

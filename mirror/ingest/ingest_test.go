@@ -419,7 +419,7 @@ func opensNoLeftover(r *rig) {
 	r.run("d")
 	r.is(r.stat("d").Mode&0o777, 0o700)
 	r.is(r.tryWith(func(e *entry) {
-		if e.path == "d" && e.Kind == tree.Enter {
+		if e.path() == "d" && e.Kind == tree.Enter {
 			e.Mode, e.UID = dfs.TypeDir|0o700, 4242
 		}
 	}), nil)

@@ -94,7 +94,7 @@ func (l *local) walk(ctx context.Context, dir *localFile, emit func(*entry)) {
 		for _, name := range list {
 			f := &localFile{e: l.newEntry(e, tree.Put, name.Name()), dir: dir.fd, regular: name.Type().IsRegular()}
 			switch {
-			case l.excludes(f.e.path) || ctx.Err() != nil:
+			case f.e.excluded() || ctx.Err() != nil:
 			case name.IsDir() && f.e.err == nil:
 				f.e.Kind = tree.Enter
 				l.walk(ctx, f, emit)

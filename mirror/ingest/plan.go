@@ -26,7 +26,7 @@ func (p *plan) take(ctx context.Context, r *tree.Record) error {
 		names := p.names[last]
 		p.names = p.names[:last]
 		slices.Sort(names)
-		_, err := p.sweep(ctx, e.path, &e.in.old, names)
+		_, err := p.sweep(ctx, e.path(), &e.in.old, names)
 		return err
 	}
 	if last >= 0 && p.Delete {
@@ -34,15 +34,15 @@ func (p *plan) take(ctx context.Context, r *tree.Record) error {
 	}
 	if r.Kind == tree.Enter {
 		p.names = append(p.names, nil)
-	} else if kept, err := p.sweep(ctx, e.path, &e.old, nil); err != nil {
+	} else if kept, err := p.sweep(ctx, e.path(), &e.old, nil); err != nil {
 		return err
 	} else if kept {
-		p.lose(e.path, errors.New("a folder with files has this name in the target"))
+		p.lose(e.path(), errors.New("a folder with files has this name in the target"))
 		return nil
 	}
 	action, err := p.action(ctx, e)
 	if action != "" && err == nil {
-		p.show(action, e.path)
+		p.show(action, e.path())
 	}
 	p.advance(func(p *transfer.Progress) {
 		switch {

@@ -40,11 +40,11 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
 		} else if (elsewhere || uint64(e.old.Ino) != e.ID) && granted(&e.old) {
-			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path, next)
+			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path(), next)
 		}
 		who, err := folder.NewReader(ctx, b.fs, &e.old, &e.Inode)
 		if who != "" && e.old.Size > 0 {
-			return cli.Refusedf("the old permissions of %q would open its present files to %s. %s", e.path, who, next)
+			return cli.Refusedf("the old permissions of %q would open its present files to %s. %s", e.path(), who, next)
 		}
 		return err
 	})

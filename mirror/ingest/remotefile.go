@@ -40,7 +40,7 @@ func (f *remoteFile) describe(ctx context.Context) error {
 		return errors.New("a folder has this name in the target")
 	}
 	if err := f.chooseRights(ctx); err != nil {
-		return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
+		return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
 	}
 	if object.IsHashed(e.Name) {
 		f.set(object.LongXattr, f.part)

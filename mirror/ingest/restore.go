@@ -160,7 +160,7 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 	return b.repo.Read(b.snapshot, string(b.Only))(ctx, func(_ context.Context, r *tree.Record) error {
 		e := b.newEntry(in, r.Kind, r.Name)
 		e.Inode, e.Data, e.Settings, e.file = r.Inode, r.Data, r.Settings, storedFile{r.Content}
-		skip := leftOut > 0 || r.Name != "" && b.excludes(e.path)
+		skip := leftOut > 0 || r.Name != "" && e.excluded()
 		switch {
 		case r.Kind == tree.Enter && (skip || e.err != nil):
 			leftOut++
@@ -181,7 +181,10 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
 	return b.walk(ctx, func(e *entry) error {
-		if e.version = top + e.path; e.Kind != tree.Leave && e.err == nil {
+		if e.Kind == tree.Put {
+			e.version = top + e.path()
+		}
+		if e.Kind != tree.Leave && e.err == nil {
 			e.err = b.findOld(ctx, e)
 		}
 		defer e.release()

@@ -1,9 +1,12 @@
 package ingest
 
 import (
+	"runtime"
+	"strings"
 	"testing"
 
 	"dfs/mirror/restic"
+	"dfs/mirror/tree"
 )
 
 func TestRestoreDoesNotGuessBetweenClusters(t *testing.T) {
@@ -13,5 +16,18 @@ func TestRestoreDoesNotGuessBetweenClusters(t *testing.T) {
 		if got, err := b.choose(all); got.Host != want || (err == nil) != (want != "") {
 			t.Errorf("--of %q: %v, %v", of, got, err)
 		}
+	}
+}
+
+func TestMemoryOfEnteredFoldersFollowsTheirNumber(t *testing.T) {
+	var before, after runtime.MemStats
+	var in *entry
+	j, name := &job{}, strings.Repeat("n", 200)
+	runtime.ReadMemStats(&before)
+	for range 1000 {
+		in = j.newEntry(in, tree.Enter, name)
+	}
+	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 20<<20 {
+		t.Errorf("they take %d bytes", after.TotalAlloc-before.TotalAlloc)
 	}
 }

@@ -68,7 +68,7 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 		j.keepClosed(e, j.note)
 	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0:
 		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
-			return fatal{fmt.Errorf("%q in the target: %w", e.path, err)}
+			return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
 		}
 	}
 	return nil

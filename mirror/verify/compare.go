@@ -60,20 +60,33 @@ type comparer struct {
 
 type folder struct {
 	dfs.Attr
-	path  string
+	name  string
 	names []uint64 // hashes of those that the copy has
+}
+
+// path is of a name in the folder that was entered last. A stored one for each folder would take the square of the depth.
+func (c *comparer) path(name string) string {
+	names := []string{"/"}
+	for _, f := range c.entered {
+		names = append(names, f.name)
+	}
+	return path.Join(append(names, name)...)
+}
+
+func (c *comparer) leavesOut(name string) bool {
+	return name == object.UploadsName || len(c.Exclude) > 0 && exclude.Matches(c.Exclude, c.path(name))
 }
 
 func (c *comparer) take(ctx context.Context, r *tree.Record) (err error) {
 	if r.Kind == tree.Leave {
 		return c.leave(ctx)
 	}
-	f := &folder{path: "/"}
+	f := &folder{name: r.Name}
 	if depth := len(c.entered); depth == 0 {
 		f.Attr, err = c.fs.GetAttr(ctx, c.top)
 	} else {
 		in := c.entered[depth-1]
-		if f.path = path.Join(in.path, r.Name); c.excluded > 0 || exclude.Matches(c.Exclude, f.path) || r.Name == object.UploadsName {
+		if c.excluded > 0 || c.leavesOut(r.Name) {
 			if r.Kind == tree.Enter {
 				c.excluded++
 			}
@@ -88,9 +101,9 @@ func (c *comparer) take(ctx context.Context, r *tree.Record) (err error) {
 	}
 	switch {
 	case err != nil && (what == "" || !errors.Is(err, dfs.ENOENT)):
-		return fmt.Errorf("%.200q: %w", f.path, err)
+		return fmt.Errorf("%.200q: %w", c.path(r.Name), err)
 	case what != "":
-		return &Difference{f.path, what}
+		return &Difference{c.path(r.Name), what}
 	case r.Kind == tree.Enter:
 		c.entered = append(c.entered, f)
 	default:
@@ -105,12 +118,12 @@ func (c *comparer) leave(ctx context.Context) error {
 		return nil
 	}
 	f := c.entered[len(c.entered)-1]
-	c.entered = c.entered[:len(c.entered)-1]
+	defer func() { c.entered = c.entered[:len(c.entered)-1] }()
 	slices.Sort(f.names)
 	return eachName(ctx, c.fs, f.Ino, func(name string) error {
 		_, has := slices.BinarySearch(f.names, maphash.String(c.seed, name))
-		if at := path.Join(f.path, name); !has && name != object.UploadsName && !exclude.Matches(c.Exclude, at) {
-			return &Difference{at, "the copy lacks it"}
+		if !has && !c.leavesOut(name) {
+			return &Difference{c.path(name), "the copy lacks it"}
 		}
 		return nil
 	})
