@@ -113,7 +113,7 @@ func (l *Leader) add(ctx context.Context, req *mirrorpb.AddRequest) (*mirrorpb.C
 		if err := l.refuseVersions(ctx, f); err != nil {
 			return nil, err
 		}
-		if err := l.prepareFence(ctx, f); err != nil {
+		if err := l.prepareFence(ctx, f, false); err != nil {
 			return nil, err
 		}
 	}
@@ -156,8 +156,15 @@ func (all copies) beginMirror(mirror *mirrorpb.Copy, rejoin bool) {
 }
 
 // prepareFence makes a folder an area, unless something would go on writing in it.
-func (l *Leader) prepareFence(ctx context.Context, f folder) error {
+func (l *Leader) prepareFence(ctx context.Context, f folder, demotes bool) error {
 	for _, c := range l.all() {
+		if demotes && c.Kind == mirrorpb.Copy_SOURCE { // sources may nest, but a demotion waits only for the mirrors of its own folder
+			whole := c.Fence == mirrorpb.Copy_CLOSED && c.State.Base.GetNumber() > c.FencedAfter
+			if inner, err := l.folder(ctx, c.Folder); err == nil && inner.Ino != f.Ino && contains(f.path, inner.path) && !whole {
+				return refusef("%q has a mirror of its own, which may lack its last changes: run 'dfs mirror demote' for it first", inner.path)
+			}
+			continue
+		}
 		if c.Fence == mirrorpb.Copy_OPEN || c.Kind != mirrorpb.Copy_MIRROR && dfs.Ino(c.Folder) == f.Ino {
 			continue
 		}
@@ -212,7 +219,9 @@ func (l *Leader) control(ctx context.Context, req *mirrorpb.ControlRequest) (out
 	case req.Verb == mirrorpb.ControlRequest_DEMOTE:
 		out, err = l.demote(ctx, c)
 	default:
-		out, err = l.update(c.Id, func(c *mirrorpb.Copy) error { return order(c, req) })
+		if err = l.refuseTenants(ctx, c, req); err == nil {
+			out, err = l.update(c.Id, func(c *mirrorpb.Copy) error { return order(c, req) })
+		}
 	}
 	if req.Verb != mirrorpb.ControlRequest_NOW { // scripts would push all other events out of the log
 		l.term.Audit(ctx, err, "%s of %q: %s", c.Noun(), c.Path, strings.ToLower(req.Verb.String()))
@@ -257,7 +266,7 @@ func (l *Leader) demote(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb.Copy, 
 	}
 	f, err := l.folder(ctx, c.Folder)
 	if err == nil {
-		err = l.prepareFence(ctx, f)
+		err = l.prepareFence(ctx, f, true)
 	}
 	if err == nil {
 		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {

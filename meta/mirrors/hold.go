@@ -187,7 +187,9 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 	}
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if req.Settings {
-			out.Settings, err = settingsOf(v, f.Ino, f.path, ctx.Err)
+			out.Settings, err = settingsOf(v, f.Ino, f.path, slices.DeleteFunc(l.all().sorted(), func(m *mirrorpb.Copy) bool {
+				return m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id
+			}), ctx.Err)
 		}
 		err = cmp.Or(err, addGates(v, f.Ino, out))
 		for _, number := range req.Keep {

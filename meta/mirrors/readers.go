@@ -67,3 +67,15 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 	out.Folders = slices.Compact(out.Folders)
 	return out, nil
 }
+
+// refuseTenants fails for a promotion to an earlier round, in which a granted path may have been another tenant's.
+func (l *Leader) refuseTenants(ctx context.Context, c *mirrorpb.Copy, req *mirrorpb.ControlRequest) error {
+	if req.Snapshot == 0 || req.Snapshot == c.State.Snapshot || req.Snapshot == c.PromoteTo {
+		return nil
+	}
+	grants, err := l.grants(ctx, &mirrorpb.GrantsRequest{Top: c.Folder})
+	if len(grants.GetFolders()) > 0 {
+		return refusef("the mounts, S3 keys or bucket of %.200q would get whatever had that path then: remove them, or promote without --at and use 'dfs snapshot restore'", grants.Example)
+	}
+	return err
+}

@@ -28,7 +28,7 @@ import (
 const settingsMax = 2 << 20
 
 // settingsOf encodes what no snapshot has of the tree at a path. Quotas of users and groups belong to the root.
-func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byte, err error) {
+func settingsOf(v meta.View, top dfs.Ino, at string, mirrors []*mirrorpb.Copy, stop func() error) (_ []byte, err error) {
 	out, paths := &mirrorpb.Settings{}, delta.Paths(v, top, stop)
 	pathOf := func(folder dfs.Ino) []byte {
 		p, failure := paths(max(folder, dfs.RootIno))
@@ -81,7 +81,57 @@ func settingsOf(v meta.View, top dfs.Ino, at string, stop func() error) (_ []byt
 	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
+	for _, m := range mirrors {
+		if p := pathOf(dfs.Ino(m.Folder)); len(p) > 0 && err == nil {
+			err = addMirrored(v, m.Id, string(p), out)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
 	return proto.Marshal(out)
+}
+
+// addMirrored adds what a promotion would set for a mirror in the tree, in place of the schedule that only keeps snapshots out of it.
+func addMirrored(v meta.View, id uint64, at string, out *mirrorpb.Settings) error {
+	s := &mirrorpb.Settings{}
+	stored, err := storedSettings(v, id)
+	err = cmp.Or(err, proto.Unmarshal(stored, s))
+	out.Schedules = slices.DeleteFunc(out.Schedules, func(x *mirrorpb.Settings_Schedule) bool { return string(x.Path) == at })
+	if at != "/" && s.TrashAbove != nil {
+		s.Trash, s.TrashAbove = append(s.Trash, s.TrashAbove), nil
+	}
+	if at != "/" && s.ScheduleAbove != nil {
+		s.Schedules, s.ScheduleAbove = append(s.Schedules, s.ScheduleAbove), nil
+	}
+	below := func(p []byte) []byte { return []byte(path.Join(at, path.Clean("/"+string(p)))) }
+	for _, x := range s.Quotas {
+		x.Path = below(x.Path)
+	}
+	for _, x := range s.Trash {
+		x.Path = below(x.Path)
+	}
+	for _, x := range s.Schedules {
+		x.Path = below(x.Path)
+	}
+	for _, x := range s.HistoryLimits {
+		x.Path = below(x.Path)
+	}
+	for _, x := range s.Aging {
+		x.Path = below(x.Path)
+	}
+	for i, p := range s.Versioned {
+		s.Versioned[i] = below(p)
+	}
+	for _, x := range s.Buckets {
+		if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil && b.Owner != nil { // else a restore refuses it
+			x.Path, b.Owner.Path = below(x.Path), below(b.Owner.Path)
+			x.Bucket, _ = proto.MarshalOptions{Deterministic: true}.Marshal(b) // it was just decoded
+		}
+	}
+	s.Classes = nil // its folders have those of this cluster
+	proto.Merge(out, s)
+	return err
 }
 
 func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {

@@ -99,7 +99,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	lacks := followed && !bytes.Equal(theirs.Excluded, hashOfPatterns(nil))
 	if !followed {
 		err = r.ask(mirrorpb.State_ORIGIN, "the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
-	} else if lacks {
+	} else if lacks && !r.answers(mirrorpb.State_TENANTS) { // which is asked after this one
 		err = r.ask(mirrorpb.State_REJOIN, "the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
 	}
 	if err != nil {
@@ -127,6 +127,11 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, c.Plan.Exclude)
 		if err != nil {
 			return err
+		}
+		if !unsent.Empty() { // the rollback may give a path back to an earlier tenant
+			if err := w.spareTenants(ctx, r); err != nil {
+				return err
+			}
 		}
 		if same := bytes.Equal(s.Excluded, w.excluded()) && !theirs.Doubted; same && unsent.Empty() {
 			s.Note = "the mirror had got all changes; the snapshot " + name + " stays until you remove it"

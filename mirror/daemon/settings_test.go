@@ -109,3 +109,43 @@ func TestBackupHidesNoLossOfItsRepository(t *testing.T) {
 		source.fails(id, "bring the old one back")
 	})
 }
+
+func TestCopyOfAMirrorHasTheSettingsOfItsSource(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		must(callAdmin(t.Context(), source.site, adminpb.AdminClient.SetTrash, &adminpb.SetTrashRequest{Ino: source.top, Rule: &adminpb.TrashRule{KeepSeconds: 777}}))
+		target.now(id)
+		if got, want := string(target.settings()), string(source.settings()); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestFailoverOverlooksNoInnerMirrorAndNoTenant(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, earlier := t.Context(), target.now(id).Snapshot
+		refuses := func(s *testSite, req *mirrorpb.ControlRequest, with string) {
+			if _, err := call(ctx, s.site, mirrorpb.MirrorsClient.Control, req); !strings.Contains(fmt.Sprint(err), with) {
+				t.Fatalf("%v: %v", req, err)
+			}
+		}
+		must(source.fs.MkdirAll(ctx, root, "/top/t", 0o755))
+		target.now(id)
+		must(call(ctx, source.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Copy: 2, Follows: true, Path: []byte("/top/t")}))
+		refuses(source, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_DEMOTE}, "a mirror of its own")
+		for _, s := range []*testSite{source, target} {
+			check(s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := metapb.NewObjectsClient(conn).AddAccessKey(ctx, &metapb.AccessKey{
+					Name: "bob", Id: "bob", Secret: "a-secret", Folder: uint64(must(s.fs.Lstat(ctx, "/top/t")).Ino), Actor: &metapb.Actor{Cred: &metapb.Cred{}},
+				})
+				return err
+			}))
+		}
+		refuses(target, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}, "had that path then")
+		target.promote(id)
+		source.write("t/unsent", 1)
+		back := source.follow(target, true, 0)
+		source.fails(back, `such as "/t"`)
+		source.order(back, mirrorpb.ControlRequest_ACCEPT)
+		source.now(back)
+	})
+}
