@@ -103,6 +103,8 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 		err = errLate(late)
 	case versioned:
 		err = status.Error(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but its bucket keeps versions: delete them by their ids with an S3 client")
+	case copies.Keys.Count > 0:
+		err = status.Errorf(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but a bucket keeps versions with its data at %v: delete them by their ids with an S3 client", &copies.Keys)
 	case len(copies.Earlier) > 0:
 		err = status.Errorf(codes.FailedPrecondition, "no version is left at this path, but %s", earlierText(copies.Earlier))
 	}

@@ -17,6 +17,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 	"dfs/meta/trail"
 	"dfs/object"
 )
@@ -30,6 +31,7 @@ type Copies struct {
 	Removal   *meta.TreeJob   // a job that holds a tree on the way, so the rest is not valid; nil: none
 	Strays    []Stray         // among the inodes
 	Earlier   []string        // former paths of the inodes, at which files stay that may be their older versions
+	Keys      leftout.Names   // of old versions of objects that have the bytes of these files
 }
 
 // A visit is a folder with the rest of the path. Without a rest, the folder was at the target or below it.
@@ -118,6 +120,9 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 		}
 	}
 	if c.Earlier, err = s.earlier(place); err != nil {
+		return c, err
+	}
+	if c.Keys, err = s.keptAsVersions(buckets); err != nil {
 		return c, err
 	}
 	var relatives, last []dfs.Ino

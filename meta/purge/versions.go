@@ -2,11 +2,15 @@ package purge
 
 import (
 	"cmp"
+	"math"
 	"path"
 	"slices"
+	"sync"
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/leftout"
+	"dfs/meta/row"
 	"dfs/meta/versions"
 	"dfs/object"
 )
@@ -41,4 +45,45 @@ func HasVersions(v meta.View, target meta.Target, buckets []dfs.Ino, below bool)
 		return inside
 	})
 	return found, err
+}
+
+// keptAsVersions finds Copies.Keys. A rename in a bucket leaves a version under the old key, which is another inode with the same
+// bytes. So it goes by where the files begin.
+func (s *search) keptAsVersions(buckets []dfs.Ino) (keys leftout.Names, err error) {
+	const page = 1024
+	start := func(v meta.View, ino dfs.Ino) dfs.Extent {
+		list, _, failure := v.Extents(ino, 0, 1)
+		if err = cmp.Or(err, meta.FailureOf(failure), s.stop()); len(list) == 0 {
+			return dfs.Extent{}
+		}
+		return dfs.Extent{Chunk: list[0].Chunk, Record: list[0].Record, Start: list[0].Start}
+	}
+	purged := sync.OnceValue(func() map[dfs.Extent]bool {
+		starts := map[dfs.Extent]bool{}
+		for ino := range s.files {
+			spans, failure := s.versions(ino, math.MaxUint64)
+			err = cmp.Or(err, failure)
+			for _, having := range spans {
+				starts[start(s.v.At(having[0]), ino)] = true
+			}
+			starts[start(s.v, ino)] = true
+		}
+		delete(starts, dfs.Extent{})
+		return starts
+	})
+	for _, bucket := range buckets {
+		for from, more := "", true; more && err == nil; {
+			var list []*row.OldVersion
+			list, err = versions.Scan(s.v.Rows, bucket, "", from, page)
+			more = len(list) == page
+			for _, o := range list {
+				if from = versions.Position(o.Key, o.Number); o.Ino != 0 && purged()[start(s.v, o.Ino)] {
+					top, failure := s.v.Path(bucket)
+					keys.Add(path.Join(top, o.Key))
+					err = cmp.Or(err, failure)
+				}
+			}
+		}
+	}
+	return keys, err
 }

@@ -318,6 +318,10 @@ func TestNothingDestroysALockedVersion(t *testing.T) {
 			return cmp.Or(errOf(a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{})), errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte(path)}, Recursive: true, OtherPaths: true})))
 		}), "keeps versions")
 	}
+	must(t, s.root.Put("box/leaked", []byte("secret")), s.tree.Rename("box/leaked", "outside"))
+	refused(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("outside")}}))
+	}), "/box/leaked")
 
 	hold := func(target, status string) error {
 		return s.root.Put(target+"&legal-hold", []byte("<LegalHold><Status>"+status+"</Status></LegalHold>"))

@@ -55,7 +55,7 @@ var table = []row{
 	{"meta/query", ". meta/versions object meta meta/leftout meta/retention meta/row meta/trail internal/access placement"},
 	{"meta/versions", ". object meta/row"},
 	{"meta/keys", ". meta/versions object meta meta/row internal/access"},
-	{"meta/purge", ". meta/versions object meta meta/keys meta/duty meta/query meta/row meta/trail"},
+	{"meta/purge", ". meta/leftout meta/versions object meta meta/keys meta/duty meta/query meta/row meta/trail"},
 	{"meta/retention", ""},
 	{"meta", ". meta/versions internal/era meta/row meta/trail meta/leftout meta/retention object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
