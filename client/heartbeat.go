@@ -239,8 +239,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l := fs.leases
 	fs.link.BeatAt.Store(h.boot)
 	h.session.Heard.Store(reply.MapEpoch)
-	fs.link.Full.Store(reply.Full)
-	fs.link.Tight.Store(reply.Tight)
+	fs.link.NoteSpace(reply)
 	fs.link.RuleBits.Or(reply.Rules)
 	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)
 	if fs.life.Activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/client/internal/session"
 )
@@ -49,5 +51,5 @@ func (in *inode) refuseWrite() error {
 	if in.data.Replay != nil {
 		return nil
 	}
-	return in.fs.files.losses.RefuseWrite(in.ino)
+	return cmp.Or(in.fs.files.losses.RefuseWrite(in.ino), in.fs.link.RefuseWrite())
 }

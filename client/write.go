@@ -206,7 +206,9 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 			defer cancel()
 		}
 		if full {
-			if in.fs.link.AwaitRoom(bounded) {
+			if coming := in.fs.link.AwaitRoom(bounded); coming && n == 0 && in.fs.leases.IsRecalled(held) {
+				return 0, false, errLeaseGone // the wait can last longer than the leader's patience
+			} else if coming {
 				continue
 			}
 			in.mu.Lock()

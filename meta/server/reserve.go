@@ -26,16 +26,17 @@ const (
 	spaceReserve = 1 << 30     // bytes, when the reserve is not configured
 	spacePart    = 20          // a twentieth of the disk, if that is less
 	spaceBack    = 10          // there is space again when a tenth of the reserve more is free
-	spaceLast    = 16          // with less than a sixteenth of the reserve, also commits of acknowledged data wait
+	spaceLast    = 16          // with less than a sixteenth of the reserve, also commits of acknowledged data wait,
+	spaceDrain   = 8           // after so many looks, in which the clients stop writing and send what they have
 )
 
 // space is how full the disk of this master is, and whether the metadata may grow.
 type space struct {
 	reserve uint64 // bytes; only watchSpace uses it
 
-	low  atomic.Bool // less than the reserve is free here
-	full atomic.Bool // low, and no other master can lead, or no majority of masters has space
-	last atomic.Bool // full, and little of the reserve is left
+	low  atomic.Bool  // less than the reserve is free here
+	full atomic.Bool  // low, and no other master can lead, or no majority of masters has space
+	last atomic.Int64 // looks in a row at which it was full, and little of the reserve was left
 
 	lacking atomic.Uint64 // bytes that end a shortage on the masters, at least
 }
@@ -77,7 +78,6 @@ func (s *Server) lookAtSpace() {
 			s.logger.Info("the disk has space again", "dir", s.cfg.Dir, "free", free)
 		}
 	}
-	s.space.last.Store(free < reserve/spaceLast)
 	masters, roomy := map[dfs.NodeID]bool{}, 0
 	if g := s.gossipNode(); g != nil {
 		var f gossip.Figures
@@ -104,7 +104,11 @@ func (s *Server) lookAtSpace() {
 	if full && majority {
 		full = low && !s.fitness.Yield(s.ctx)
 	}
-	s.space.full.Store(full)
+	if s.space.full.Store(full); full && free < reserve/spaceLast {
+		s.space.last.Add(1)
+	} else {
+		s.space.last.Store(0)
+	}
 }
 
 // addUnannounced adds the masters that may run although gossip has not announced them, and returns how many. Only a leader
@@ -142,7 +146,7 @@ func (s *Server) withinSpace(ctx context.Context, commands []meta.Command) (allo
 			}
 		case *meta.Commit:
 			grows, owed := growth(op)
-			if owed && s.space.last.Load() {
+			if owed && s.space.last.Load() > spaceDrain {
 				return nil, nil, rpc.Unavailable("the disks of the masters are full")
 			}
 			refused[i] = grows && !owed

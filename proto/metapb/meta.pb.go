@@ -2141,6 +2141,7 @@ type HeartbeatReply struct {
 	LastChange       uint64                 `protobuf:"varint,17,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`                   // its index in the log; 0: not known
 	Starts           string                 `protobuf:"bytes,20,opt,name=starts,proto3" json:"starts,omitempty"`                                              // the last starts of all masters, as in the setting of that name
 	Tight            bool                   `protobuf:"varint,21,opt,name=tight,proto3" json:"tight,omitempty"`                                               // the chunk servers may lack space for the writes that clients have buffered
+	Exhausted        bool                   `protobuf:"varint,22,opt,name=exhausted,proto3" json:"exhausted,omitempty"`                                       // full, and the masters are about to take no commit at all
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2304,6 +2305,13 @@ func (x *HeartbeatReply) GetStarts() string {
 func (x *HeartbeatReply) GetTight() bool {
 	if x != nil {
 		return x.Tight
+	}
+	return false
+}
+
+func (x *HeartbeatReply) GetExhausted() bool {
+	if x != nil {
+		return x.Exhausted
 	}
 	return false
 }
@@ -9467,7 +9475,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
 	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
-	"\astriped\x18\x0e \x03(\x04R\astriped\"\xe5\x04\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\"\x83\x05\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9494,7 +9502,8 @@ const file_meta_proto_rawDesc = "" +
 	"\vlast_change\x18\x11 \x01(\x04R\n" +
 	"lastChange\x12\x16\n" +
 	"\x06starts\x18\x14 \x01(\tR\x06starts\x12\x14\n" +
-	"\x05tight\x18\x15 \x01(\bR\x05tightJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
+	"\x05tight\x18\x15 \x01(\bR\x05tight\x12\x1c\n" +
+	"\texhausted\x18\x16 \x01(\bR\texhaustedJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +

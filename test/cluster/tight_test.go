@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +20,13 @@ func (c *Cluster) leaveOnAll(bytes int) {
 		c.leave(s, bytes)
 	}
 	time.Sleep(10 * time.Second)
+}
+
+// promiseSpace has the leader tell writers for 45 s that space is coming.
+func (c *Cluster) promiseSpace() {
+	c.ok(c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+		return errorOf(admin.FreeSpace(ctx, &adminpb.FreeSpaceRequest{}))
+	}))
 }
 
 // mv removes its source if the close of the copy succeeds.
@@ -42,9 +51,7 @@ func TestWritesThatWaitForSpaceNeitherOutliveARestoreNorCostTheSession(t *testin
 		a.writeFile("/d/f", good)
 		before, session := c.snapshot("s"), a.fs.Stats().Session
 		c.leaveOnAll(0)
-		c.ok(c.asks(func(ctx context.Context, admin adminpb.AdminClient) error { // so the leader promises space for 45 s
-			return errorOf(admin.FreeSpace(ctx, &adminpb.FreeSpaceRequest{}))
-		}))
+		c.promiseSpace()
 		f := a.open(a.find(dir, "f"), oRDWR)
 		defer f.Release()
 		a.write(f, content(2, 2<<20), 0)
@@ -82,5 +89,56 @@ func TestNewSubvolumeSaysThatItLacksSpace(t *testing.T) {
 		})
 		c.leaveOnAll(1 << 30)
 		c.Eventually("the quota", func() error { return c.asks(setQuota) })
+	})
+}
+
+func TestWriteThatWaitsForSpaceLetsItsLeaseGo(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		f, other, session := a.file(dfs.RootIno, "f"), a.file(dfs.RootIno, "other"), a.fs.Stats().Session
+		defer f.Release()
+		defer other.Release()
+		c.snapshot("s")
+		c.leaveOnAll(0)
+		c.promiseSpace()
+		a.write(other, content(1, 2<<20), 0)
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+				_, _ = f.Write(t.Context(), []byte("x"), 0) // it may fail
+			}
+		})
+		time.Sleep(3 * time.Second)
+		b.attr(f.Ino())
+		c.leaveOnAll(1 << 30)
+		writer.Wait()
+		_ = f.Fsync(t.Context(), false) // it reports what the recall has cost
+		is(a, "session", a.fs.Stats().Session, session)
+	})
+}
+
+func TestDatabaseGetsENOSPCWhenTheMastersReserveIsUsedUp(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		f, session := a.file(dfs.RootIno, "log"), a.fs.Stats().Session
+		defer f.Release()
+		var writer sync.WaitGroup
+		var synced int64
+		var err error
+		writer.Go(func() {
+			for ; synced < 300; time.Sleep(100 * time.Millisecond) {
+				if err = cmp.Or(errorOf(f.Write(t.Context(), []byte("x"), synced)), f.Fsync(t.Context(), false)); err != nil {
+					return
+				}
+				synced++
+			}
+		})
+		time.Sleep(2 * time.Second)
+		roomFor(t, 32<<20, c.masters...)
+		writer.Wait()
+		a.want("the writer", err, dfs.ENOSPC)
+		time.Sleep(10 * time.Second)
+		is(b, "size", b.attr(f.Ino()).Size, uint64(synced))
+		is(a, "session", a.fs.Stats().Session, session)
 	})
 }

@@ -34,6 +34,13 @@ func (l *Table) BeginRecall(ino dfs.Ino, serial uint64) *Entry {
 	return n
 }
 
+// IsRecalled reports whether a recall waits for a lease.
+func (l *Table) IsRecalled(n *Entry) bool {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return n.recalls > 0
+}
+
 // Quiesce waits while inUse, which runs under the lock, and between the parts of a write.
 func (l *Table) Quiesce(n *Entry, inUse func() bool) {
 	l.Mu.Lock()

@@ -39,7 +39,8 @@ type Link struct {
 
 	Root      atomic.Uint64 // the folder that the certificate is limited to; 0: none
 	RuleBits  atomic.Uint32 // dfs.Rules
-	Tight     atomic.Bool   // the chunk servers may lack room for buffered writes
+	exhausted atomic.Bool   // see RefuseWrite
+	Tight     atomic.Bool   // the cluster may lack room for buffered writes
 	Full      atomic.Bool   // the masters have no room for new names: the client asks for each
 	HoldUntil atomic.Int64  // the time until which a snapshot may be under way: see metapb.Recall.hold
 	BeatAt    atomic.Int64  // the time before the last heartbeat that was answered

@@ -20,6 +20,21 @@ const RecallRoomWait = 20 * time.Second
 // roomAsks is what the leader has said last of room on full chunk servers, by Config.Clock.
 type roomAsks struct{ coming, none atomic.Int64 }
 
+// NoteSpace takes over what a heartbeat says of the space on masters and chunk servers.
+func (k *Link) NoteSpace(r *metapb.HeartbeatReply) {
+	k.Full.Store(r.Full)
+	k.Tight.Store(r.Tight || r.Full)
+	k.exhausted.Store(r.Exhausted)
+}
+
+// RefuseWrite fails while the masters take no commit. One that waits would hold up its lease, and so end the session.
+func (k *Link) RefuseWrite() error {
+	if k.exhausted.Load() {
+		return dfs.ENOSPC
+	}
+	return nil
+}
+
 // AwaitRoom waits a moment while the leader frees scheduled snapshots and trash. It reports false if the leader has
 // nothing to free, or ctx ends: then the chunk servers are full.
 func (k *Link) AwaitRoom(ctx context.Context) bool {
