@@ -6,6 +6,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // This file sums up a tree for a user.
@@ -30,7 +31,7 @@ type UsageLine struct {
 	Parent  int // an earlier line
 	Name    string
 	Use     dfs.Use
-	History uint64 // bytes that snapshots and the trash have of files that are or were there
+	History uint64 // bytes that snapshots, the trash and buckets have of files that are or were there
 }
 
 // summing is a walk for Usage.
@@ -125,8 +126,23 @@ func (s *summing) visit(dir *Walked, name string, in *row.Inode) (*Walked, error
 		s.Closed++
 		return nil, meta.FailureOf(err)
 	}
+	if bucket := in.S3.Versions.Bucket; s.v.SnapshotNumber == 0 && (bucket == in.Ino || bucket != 0 && dir == nil) {
+		if err := s.addVersions(in, line); err != nil {
+			return nil, err
+		}
+	}
 	denied := s.v.May(in, s.cred, meta.MayWrite)
 	return &Walked{Inode: in, Up: dir, Name: name, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
+}
+
+// addVersions adds the old versions of the objects below a folder, if the user owns them or the folder.
+func (s *summing) addVersions(dir *row.Inode, line int) error {
+	return versions.EachBelow(s.v.Rows, dir.Ino, func(old *row.Inode) (bool, error) {
+		if meta.Owns(dir, s.cred) || meta.Owns(old, s.cred) {
+			s.Lines[line].History += old.Alloc
+		}
+		return true, s.stop()
+	})
 }
 
 // pastAtOnce is how many inodes a pastSum collects. The walk brings them in order, so more would save no search.
