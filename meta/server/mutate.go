@@ -87,7 +87,7 @@ func (m *mutation) serve(ctx context.Context) (*metapb.MutateReply, error) {
 	if err := m.keepAppendOnly(); err != nil {
 		return nil, err
 	}
-	allowed, refused, err := s.withinSpace(ctx, m.commands)
+	allowed, refused, err := s.withinSpace(ctx, m.req.Mutations, m.commands)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/fitness"
 	"dfs/meta/masterdir"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -26,17 +27,18 @@ const (
 	spaceReserve = 1 << 30     // bytes, when the reserve is not configured
 	spacePart    = 20          // a twentieth of the disk, if that is less
 	spaceBack    = 10          // there is space again when a tenth of the reserve more is free
-	spaceLast    = 16          // with less than a sixteenth of the reserve, also commits of acknowledged data wait,
-	spaceDrain   = 8           // after so many looks, in which the clients stop writing and send what they have
+	spaceLast    = 16          // with less than a sixteenth of the reserve, also commits of acknowledged data wait
+	spaceDrain   = 8           // looks in which the clients hear of a shortage, and send what they have
 )
 
 // space is how full the disk of this master is, and whether the metadata may grow.
 type space struct {
 	reserve uint64 // bytes; only watchSpace uses it
 
-	low  atomic.Bool  // less than the reserve is free here
-	full atomic.Bool  // low, and no other master can lead, or no majority of masters has space
-	last atomic.Int64 // looks in a row at which it was full, and little of the reserve was left
+	low     atomic.Bool  // less than the reserve is free here
+	full    atomic.Bool  // low, and no other master can lead, or no majority of masters has space
+	fullFor atomic.Int64 // looks in a row
+	last    atomic.Int64 // looks in a row at which it was full, and little of the reserve was left
 
 	lacking atomic.Uint64 // bytes that end a shortage on the masters, at least
 }
@@ -104,10 +106,16 @@ func (s *Server) lookAtSpace() {
 	if full && majority {
 		full = low && !s.fitness.Yield(s.ctx)
 	}
-	if s.space.full.Store(full); full && free < reserve/spaceLast {
-		s.space.last.Add(1)
+	s.space.full.Store(full)
+	countWhile(&s.space.fullFor, full)
+	countWhile(&s.space.last, full && free < reserve/spaceLast)
+}
+
+func countWhile(looks *atomic.Int64, holds bool) {
+	if holds {
+		looks.Add(1)
 	} else {
-		s.space.last.Store(0)
+		looks.Store(0)
 	}
 }
 
@@ -130,28 +138,29 @@ func (s *Server) addUnannounced(masters map[dfs.NodeID]bool) (added int) {
 // space, so that a retry gets the same answer.
 var refusal = &meta.Rename{Flags: ^uint32(0)}
 
-// withinSpace replaces changes that make the metadata grow while there is no space. refused says which. A commit of
-// data that may be acknowledged is not refused, but waits when even the reserve is used up.
-func (s *Server) withinSpace(ctx context.Context, commands []meta.Command) (allowed []meta.Command, refused []bool, err error) {
+// withinSpace replaces changes that make the metadata grow while there is no space. refused says which. What a program may
+// have been told is done is not refused: after link or close, it removes the original. That waits when even the reserve is used up.
+func (s *Server) withinSpace(ctx context.Context, sent []*metapb.Mutation, commands []meta.Command) (allowed []meta.Command, refused []bool, err error) {
 	if !s.space.full.Load() {
 		return commands, nil, nil
 	}
 	allowed, refused = make([]meta.Command, len(commands)), make([]bool, len(commands))
 	for i, c := range commands {
 		refused[i] = meta.TraitsOf(c.Op).Bulky
+		owed := sent[i].Time != nil // the client has made it in memory
 		switch op := c.Op.(type) {
 		case *meta.Create:
 			if refused[i], err = s.makes(ctx, op); err != nil {
 				return nil, nil, err
 			}
 		case *meta.Commit:
-			grows, owed := growth(op)
-			if owed && s.space.last.Load() > spaceDrain {
-				return nil, nil, rpc.Unavailable("the disks of the masters are full")
-			}
-			refused[i] = grows && !owed
+			refused[i], owed = growth(op)
+			owed = owed || s.space.fullFor.Load() <= spaceDrain
 		}
-		if refused[i] {
+		if refused[i] && owed && s.space.last.Load() > spaceDrain {
+			return nil, nil, rpc.Unavailable("the disks of the masters are full")
+		}
+		if refused[i] = refused[i] && !owed; refused[i] {
 			s.metrics.refused.WithLabelValues("no_space").Inc()
 			c.Op = refusal
 		}

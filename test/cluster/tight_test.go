@@ -142,3 +142,43 @@ func TestDatabaseGetsENOSPCWhenTheMastersReserveIsUsedUp(t *testing.T) {
 		is(a, "session", a.fs.Stats().Session, session)
 	})
 }
+
+// Mail servers move by link and unlink, and gzip removes its input.
+func TestFullMastersKeepWhatTheMountHasAcknowledged(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, ctx, kernel := user{t, "A", c.Client()}, t.Context(), dfs.Cred{Checked: true}
+		dir := a.mkdir(dfs.RootIno, "d")
+		store := func(name string) error {
+			_, _ = a.fs.Lookup(ctx, kernel, dir, name) // as the kernel does
+			f, _, err := a.fs.Create(ctx, kernel, dir, "new"+name, 0o644, oRDWR)
+			if err != nil {
+				return err
+			}
+			defer f.Release()
+			if err := cmp.Or(errorOf(f.Write(ctx, []byte(name), 0)), f.Flush(ctx), errorOf(a.fs.Link(ctx, kernel, f.Ino(), dir, name))); err != nil {
+				return err
+			}
+			return a.fs.Unlink(ctx, kernel, dir, "new"+name)
+		}
+		var writer sync.WaitGroup
+		var stored int
+		var err error
+		writer.Go(func() {
+			for ; stored < 1000; time.Sleep(7 * time.Millisecond) {
+				if err = store(fmt.Sprint(stored)); err != nil {
+					return
+				}
+				stored++
+			}
+		})
+		time.Sleep(300 * time.Millisecond)
+		roomFor(t, 400<<20, c.masters...)
+		writer.Wait()
+		a.want("the writer", err, dfs.ENOSPC)
+		a.ok("sync", a.fs.Sync(ctx))
+		b := user{t, "B", c.Client()}
+		for i := range stored {
+			b.reads(fmt.Sprint("/d/", i), fmt.Append(nil, i))
+		}
+	})
+}
