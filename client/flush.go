@@ -10,12 +10,12 @@ func (f *File) Flush(ctx context.Context) error {
 		return err
 	}
 	f.in.mu.Lock()
-	// A program such as mv must hear of full servers before it removes its source. The last close discards what has found no room.
+	// A program such as mv must hear of full servers before it removes its source. After ReportedFull, the last close discards.
 	lastChance := (f.in.data.ReportedFull || f.in.fs.link.Tight.Load()) && f.flags&flagAccess != flagRead
 	f.in.mu.Unlock()
 	if lastChance || !f.in.fs.leases.Exclusive(f.in.ino) {
 		if err := f.in.flush(ctx); err != nil {
-			return f.in.reported(err)
+			return err // shells ignore it, so it alone gives up no byte
 		}
 	}
 	return f.failure(true)

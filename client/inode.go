@@ -187,7 +187,7 @@ func (in *inode) release() {
 	}
 	in.mu.Lock()
 	dirty := in.submitLocked() > 0
-	drop := in.data.ReportedFull // close(2) has reported it: no program is left that could do more
+	drop := in.data.ReportedFull // write or fsync has reported it: no program is left that could do more
 	in.mu.Unlock()
 	if drop {
 		in.discardDirty()

@@ -99,7 +99,7 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 	return in.waitCommitted(ctx, seq)
 }
 
-// reported notes that fsync or close tells a program of a failed write-back. Other calls, such as rename, fail without effect.
+// reported notes that fsync tells a program of a failed write-back. Other calls, such as rename, fail without effect.
 func (in *inode) reported(err error) error {
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()

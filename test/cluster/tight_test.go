@@ -35,12 +35,14 @@ func TestFirstCloseOnFullServersFails(t *testing.T) {
 		a := user{t, "A", c.Client()}
 		c.leaveOnAll(1 << 30)
 		f := a.file(dfs.RootIno, "copy")
-		defer f.Release()
 		a.put(f, content(1, 100), 0)
 		is(a, "written back, as the rest can fill in seconds", f.Clean(), true)
 		c.leaveOnAll(0)
 		a.write(f, content(1, 30_000), 0)
 		a.want("close", f.Flush(t.Context()), dfs.ENOSPC)
+		f.Release()
+		c.leaveOnAll(1 << 30)
+		a.reads("/copy", content(1, 30_000)) // a shell ignores that error, and trusts the sync that follows
 	})
 }
 
