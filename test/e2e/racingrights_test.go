@@ -77,7 +77,14 @@ func TestLookupIsRefusedIfItsFolderClosesMeanwhile(t *testing.T) {
 	worker := writer.worker()
 	must(t, errors.Join(err, unix.Kill(worker, unix.SIGSTOP)))
 	var lookup sync.WaitGroup
-	lookup.Go(func() { err = strangerMay(false, func() error { return openIn(dir, "f", unix.O_RDONLY) }) })
+	open := func() error {
+		for { // a name that may lead to a mountpoint is refused in two steps
+			if err := openIn(dir, "f", unix.O_RDONLY); !errors.Is(err, unix.EINTR) {
+				return err
+			}
+		}
+	}
+	lookup.Go(func() { err = strangerMay(false, open) })
 	time.Sleep(200 * time.Millisecond)
 	closed := errors.Join(os.Chmod(admin+"/d", 0o700), unix.Kill(worker, unix.SIGCONT))
 	lookup.Wait()
