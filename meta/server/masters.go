@@ -38,6 +38,9 @@ func (s *Server) JoinMaster(ctx context.Context, req *metapb.JoinMasterRequest) 
 			return nil, err
 		}
 		if !slices.ContainsFunc(masters, func(have meta.Master) bool { return have.ID == m.ID }) {
+			if s.refuseUnvouched() != nil || s.hearing.Load().Old() != "" { // the caller may have the only current metadata
+				return nil, rpc.Unavailable("master %s does not list %s, but may run on an old copy of its folder: see 'dfs status'", s.cfg.Name, m.Name)
+			}
 			return nil, status.Errorf(codes.PermissionDenied, "master %s (%v) was removed from the cluster: stop it, or start it with an empty folder to add it again", m.Name, m.ID)
 		}
 	}

@@ -13,7 +13,7 @@ const (
 	stepShown = 24 * time.Hour
 
 	clockNext = "set the wrong clock, for example with 'timedatectl set-ntp true' on that machine"
-	oldNext   = "stop masters and chunk servers, move the masters' folders aside and keep them, put their newest folders back, and start all; a master that is down may have them; " +
+	oldNext   = "stop masters and chunk servers, move the masters' folders aside and keep them, put their newest folders back, and start all; a master that is down or not listed may have them; " +
 		"that gives up what programs have written on the old folders; if the newest ones get this status too, there are two histories, and you have to choose one; " +
 		"only then, or if the newest are lost, run 'dfs master recover --renumber --dir DIR' on one stopped master, which gives up all changes that DIR lacks"
 )

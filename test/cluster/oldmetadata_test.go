@@ -419,3 +419,25 @@ func TestStatusNamesACopyOfAChunkServer(t *testing.T) {
 		c.awaitStatus("SERVER_COPIED: .*chunk-1.*copy:7500")
 	})
 }
+
+// The copy is from when master-1 was alone, so it leads by itself.
+func TestOldFounderDoesNotSendTheOtherMastersAway(t *testing.T) {
+	guarded(t, Options{Masters: 1, Late: 2}, func(t *testing.T, c *Cluster) {
+		old, later := c.masters[0].fs.(*disk.Mem).Kill(), []string{"master-2", "master-3"}
+		for _, name := range later {
+			c.Restart(name)
+			c.WaitHealthy()
+		}
+		c.briefly(t, func(u user) { u.writeFile("/new", content(1, 5000)) })
+		time.Sleep(8 * time.Second)
+		c.whileOff(later, func() {
+			c.whileOff([]string{"master-1"}, func() { c.masters[0].fs = old })
+			c.awaitStatus("METADATA_OLD")
+		})
+		time.Sleep(20 * time.Second)
+		c.ok(errors.Join(c.masters[1].server.Err(), c.masters[2].server.Err()))
+		c.Kill("master-1")
+		time.Sleep(20 * time.Second)
+		c.briefly(t, func(u user) { u.reads("/new", content(1, 5000)) })
+	})
+}
