@@ -61,6 +61,7 @@ func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
 	seq, version, losses := in.data.ErrSeq, in.attr.Change, in.lostLocks.Losses
+	in.audience.Open(flags&flagAccess != flagRead)
 	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
 	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq, lockLosses: losses}
@@ -101,7 +102,7 @@ func (f *File) failure(closing bool) error {
 		return err
 	}
 	f.reported = seq
-	f.in.noteReported(seq)
+	f.in.noteReported(seq, f.flags&flagAccess != flagRead)
 	_ = f.in.fs.files.losses.Take(f.in.ino) // err stands for it
 	return err
 }
@@ -113,6 +114,14 @@ func (f *File) Release() {
 	}
 	if f.flags&flagAccess != flagRead {
 		f.EndWrite()
+		f.mu.Lock()
+		f.in.mu.Lock()
+		heard := f.reported == f.in.data.ErrSeq
+		if f.in.audience.Close(heard); !heard {
+			f.in.noteFile(false)
+		}
+		f.in.mu.Unlock()
+		f.mu.Unlock()
 	}
 	f.in.fs.fetcher.Forget(&f.ahead)
 	f.unlockFile()

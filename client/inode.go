@@ -11,6 +11,7 @@ import (
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/locks"
+	"dfs/client/internal/loss"
 	"dfs/client/internal/predict"
 	"dfs/client/journal"
 )
@@ -51,9 +52,9 @@ type inode struct {
 	stale       stalePages
 	lostLocks   locks.Lost
 	entry       *journal.Entry // nil: the journal has nothing of the file
-	unreported  bool           // no fsync has reported the last lost write
-	syncs       int            // how often it was synced
-	parent      dfs.Ino        // a name of it, if it is cached: for rename
+	audience    loss.Audience
+	syncs       int     // how often it was synced
+	parent      dfs.Ino // a name of it, if it is cached: for rename
 	name        string
 
 	// The lease under which the last commit was made. While the client has the same one, no other

@@ -24,18 +24,9 @@ func (in *inode) noteFile(make bool) {
 		in.entry = in.fs.life.Journal.Load().Take(0)
 		defer in.entry.Publish(journal.File, 0)
 	}
-	flags := in.lostLocks.Flags()
-	if in.unreported {
+	flags := in.lostLocks.Flags() | in.data.Flags()
+	if in.audience.Waits() {
 		flags |= journal.FileLostBytes
-	}
-	if in.data.Mtime == (dfs.Time{}) {
-		flags |= journal.FileTimeSet
-	}
-	if len(in.data.Stores) > 0 {
-		flags |= journal.FileStores
-	}
-	if in.data.Striped {
-		flags |= journal.FileStriped
 	}
 	if in.data.Ctime != (dfs.Time{}) {
 		flags |= journal.FileHasWritten
@@ -51,16 +42,16 @@ func (in *inode) noteFile(make bool) {
 //
 // +checklocks:in.mu
 func (in *inode) noteLoss() {
-	in.unreported = true
+	in.audience.Lost()
 	in.noteFile(true)
 }
 
 // noteReported notes that an fsync has reported the lost writes up to seq.
-func (in *inode) noteReported(seq uint64) {
+func (in *inode) noteReported(seq uint64, writes bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if seq == in.data.ErrSeq {
-		in.unreported = false
+		in.audience.Heard(writes)
 		in.noteFile(false)
 	}
 }

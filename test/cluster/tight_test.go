@@ -13,6 +13,7 @@ import (
 	"dfs/proto/adminpb"
 
 	"dfs"
+	"dfs/client"
 )
 
 func (c *Cluster) leaveOnAll(bytes int) {
@@ -182,5 +183,23 @@ func TestFullMastersKeepWhatTheMountHasAcknowledged(t *testing.T) {
 		for i := range stored {
 			b.reads(fmt.Sprint("/d/", i), fmt.Append(nil, i))
 		}
+	})
+}
+
+func TestEachWriterHearsOfALossAlsoAfterATakeover(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		first := s.file(dfs.RootIno, "log")
+		second := s.open(first.Ino(), oRDWR)
+		c.leaveOnAll(0)
+		s.write(second, content(1, 30_000), 0)
+		is(b, "size", b.attr(first.Ino()).Size, 0)
+		c.leaveOnAll(1 << 30)
+		s.want("the first writer's fsync", first.Fsync(t.Context(), false), dfs.ENOSPC)
+		takeOver := func() *client.File {
+			return s.next([]client.Adopted{{Ino: first.Ino(), Flags: oRDWR, Cred: root}})()[0]
+		}
+		s.want("the second one's", takeOver().Fsync(t.Context(), false), dfs.EIO)
+		s.ok("its next one", takeOver().Fsync(t.Context(), false))
 	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/journal"
 )
 
 // Times is what a write does to the times of its file. A zero Mtime leaves that alone.
@@ -195,6 +196,20 @@ func (u *Uncommitted) Discard() {
 	}
 	u.Discards++
 	u.End, u.discarded = 0, len(u.Submitted)
+}
+
+// Flags returns what the journal's entry of the file says of these bytes.
+func (u *Uncommitted) Flags() (flags uint64) {
+	if u.Mtime == (dfs.Time{}) {
+		flags |= journal.FileTimeSet
+	}
+	if len(u.Stores) > 0 {
+		flags |= journal.FileStores
+	}
+	if u.Striped {
+		flags |= journal.FileStriped
+	}
+	return flags
 }
 
 // Lost notes a lost write: the next fsync or close reports err.
