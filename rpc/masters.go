@@ -367,10 +367,12 @@ func (m *Masters) judge(addr string, err error) (again, now bool) {
 	m.note(addr, m.describe(addr, err))
 	m.mu.Lock()
 	m.blameLocked(addr)
-	slow := isTimeout(err) && !m.doubted
+	slow, settled := isTimeout(err) && !m.doubted, time.Since(m.election) >= settleTime
 	m.mu.Unlock()
 	if !slow {
 		m.move(addr, "")
+	} else if settled {
+		m.startSearch(addr) // a deposed leader with a hung disk still answers some calls from memory, so suspect trusts it
 	}
 	return true, false
 }

@@ -519,3 +519,32 @@ func TestSecondAddressOfTheLeaderRepeatsNoCall(t *testing.T) {
 		}
 	})
 }
+
+func TestMastersLeavesAHungLeaderThatAnswersPolls(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-1:1")
+		m, ctx := c.masters(c.addrs...), within(t, 5*time.Second)
+		var old *grpc.ClientConn
+		if err := m.Call(ctx, func(_ context.Context, conn *grpc.ClientConn) error { old = conn; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		c.elect("master-2:1")
+		var polls sync.WaitGroup
+		defer polls.Wait()
+		polls.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+				_ = m.Call(ctx, func(context.Context, *grpc.ClientConn) error { return nil })
+			}
+		})
+		if err := m.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+			if conn == old {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		}); err != nil {
+			t.Error(err)
+		}
+	})
+}
