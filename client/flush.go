@@ -11,7 +11,7 @@ func (f *File) Flush(ctx context.Context) error {
 	}
 	f.in.mu.Lock()
 	// A program such as mv must hear of full servers before it removes its source. After ReportedFull, the last close discards.
-	lastChance := (f.in.data.ReportedFull || f.in.fs.link.Tight.Load()) && f.flags&flagAccess != flagRead
+	lastChance := (f.in.data.ReportedFull != nil || f.in.fs.link.Tight.Load()) && f.flags&flagAccess != flagRead
 	f.in.mu.Unlock()
 	if lastChance || !f.in.fs.leases.Exclusive(f.in.ino) {
 		if err := f.in.flush(ctx); err != nil {

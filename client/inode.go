@@ -190,8 +190,8 @@ func (in *inode) release() {
 	dirty := in.submitLocked() > 0
 	drop := in.data.ReportedFull // write or fsync has reported it: no program is left that could do more
 	in.mu.Unlock()
-	if drop {
-		in.discardDirty()
+	if drop != nil {
+		in.file.Discard(drop)
 	} else if dirty {
 		fs.app.PushSoon()
 	}

@@ -91,6 +91,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 		f.Release()
 		return nil, err
 	}
+	in.fs.files.losses.Emptied(in.ino)
 	if set.Size != nil {
 		in.fs.kernel.SetOwn(&attr)
 	}

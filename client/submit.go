@@ -62,7 +62,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 	in.data.SubmitBase, in.data.Base = in.attr.Change, in.attr.Change
 	in.noteFile(false)
 	in.data.Forget(pieces)
-	in.data.ReportedFull = false
+	in.data.ReportedFull = nil
 	if attr != nil {
 		now := in.attr
 		attr = &now
@@ -86,14 +86,6 @@ func (in *inode) Failed(pieces []*appender.Piece, err error) {
 	in.mu.Unlock()
 	in.fs.kernel.Disown(in.ino)
 	in.fs.forget(in)
-}
-
-// DiscardDirty discards the dirty bytes, and those that the appender has not sent.
-func (in *inode) discardDirty() {
-	in.mu.Lock()
-	in.data.DiscardDirty()
-	in.mu.Unlock()
-	in.file.Discard(errDiscarded)
 }
 
 // loseWrites discards all uncommitted bytes after an error. The next fsync or close reports it.

@@ -67,7 +67,10 @@ func (fs *FS) discardUnless(ino dfs.Ino, known bool) {
 	}
 	fs.files.mu.Unlock()
 	if unread && !known && (fs.Rules()&dfs.RuleTrash == 0 || in.nameless()) && in.unreadableElsewhere() { // it may be back from the trash
-		in.discardDirty()
+		in.mu.Lock()
+		in.data.DiscardDirty()
+		in.mu.Unlock()
+		in.file.Discard(errDiscarded)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
+	"dfs/client/internal/loss"
 	"dfs/client/internal/quota"
 	"dfs/internal/access"
 	"dfs/internal/receipt"
@@ -112,8 +113,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	return 0, err
 }
 
-// errLeaseGone says that the lease under which a write began is gone. The write has waited for
-// memory, and the session has ended meanwhile: another client may have changed the file.
+// errLeaseGone says that the lease under which a write began has ended or been recalled while it waited for memory or space.
 var errLeaseGone = errors.New("the lease ended during the write")
 
 // writeLeased is write under the exclusive lease. The caller holds
@@ -212,7 +212,7 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 				continue
 			}
 			in.mu.Lock()
-			in.data.ReportedFull = true
+			in.data.ReportedFull = cmp.Or(in.data.ReportedFull, loss.ErrGivenUp)
 			in.mu.Unlock()
 			return n, kill, dfs.ENOSPC
 		}

@@ -103,7 +103,7 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 func (in *inode) reported(err error) error {
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()
-		in.data.ReportedFull = true
+		in.data.ReportedFull = errDiscarded
 		in.mu.Unlock()
 	}
 	return err

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"cmp"
+	"context"
 	"errors"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -35,7 +36,7 @@ func (fs *fileSystem) Flush(cancel <-chan struct{}, input *gofuse.FlushIn) (stat
 // closeError keeps the error of a lost write until a close(2) has returned it. The kernel also closes descriptors in exec, exit
 // and dup2, and ignores errors there. So a child of the writer would swallow it.
 func (h *fileHandle) closeError(thread uint32, err error) error {
-	if err != nil && !h.Clean() { // the bytes still wait
+	if err != nil && (!h.Clean() || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) { // no byte is lost
 		return err
 	}
 	h.dirtyMu.Lock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -201,5 +202,26 @@ func TestEachWriterHearsOfALossAlsoAfterATakeover(t *testing.T) {
 		}
 		s.want("the second one's", takeOver().Fsync(t.Context(), false), dfs.EIO)
 		s.ok("its next one", takeOver().Fsync(t.Context(), false))
+	})
+}
+
+// A shell ignores the error of its close, and the failed write may be that of another program.
+func TestSyncReportsWhatTheLastCloseHasGivenUp(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		for flags, want := range map[uint32]error{oRDWR: dfs.ENOSPC, oRDWR | syscall.O_TRUNC: nil} {
+			f := a.file(dfs.RootIno, fmt.Sprint(flags))
+			c.leaveOnAll(0)
+			a.write(f, content(1, 30_000), 0)
+			a.want("close", f.Flush(t.Context()), dfs.ENOSPC)
+			a.want("a second write", errorOf(f.Write(t.Context(), []byte("x"), 30_000)), dfs.ENOSPC)
+			f.Release()
+			c.leaveOnAll(1 << 30)
+			f = a.open(f.Ino(), flags)
+			if err := f.Fsync(t.Context(), false); !errors.Is(err, want) {
+				t.Errorf("fsync after an open with flags %#o: %v, want %v", flags, err, want)
+			}
+			f.Release()
+		}
 	})
 }

@@ -41,7 +41,7 @@ type Uncommitted struct {
 
 	Err          error  // of the last lost write
 	ErrSeq       uint64 // counts lost writes
-	ReportedFull bool   // a program has got the error that there is no room
+	ReportedFull error  // a program has heard that there is no room, so the last close discards the bytes with this error
 }
 
 // NewUncommitted returns the state of a file that nobody has written.

@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,10 @@ import (
 // Max bounds a Ledger, because nobody syncs most files. One full change queue fits.
 const Max = 16 << 10
 
+// ErrGivenUp is the loss of bytes that waited for space until the last close, after a write had failed with ENOSPC. They may be
+// those of another program, so the file's next fsync fails. An unmount does not.
+var ErrGivenUp = fmt.Errorf("closed with writes that waited for space: %w", dfs.ENOSPC)
+
 // Ledger outlives the open file, as the error of a write-back does in Linux. Programs rely on that when they write through one
 // descriptor and sync through another one, as in "cp a b && sync b". The zero value is empty. It is safe for concurrent use.
 type Ledger struct {
@@ -22,9 +27,10 @@ type Ledger struct {
 }
 
 type entry struct {
-	err    error
-	undone bool // a change is lost, and no write has been refused for it
-	kept   *journal.Entry
+	err     error
+	undone  bool // a change is lost, and no write has been refused for it
+	changes bool // not only bytes are lost
+	kept    *journal.Entry
 }
 
 // Add notes a loss. undone says that it is one of a name or of attributes. j may be nil.
@@ -49,7 +55,10 @@ func (l *Ledger) Add(j *journal.Journal, ino dfs.Ino, err error, undone bool) (w
 		l.entries[ino] = e
 		l.size.Add(1)
 	}
-	e.err, e.undone = err, e.undone || undone
+	if e.err == nil || !errors.Is(err, ErrGivenUp) {
+		e.err = err
+	}
+	e.undone, e.changes = e.undone || undone, e.changes || undone
 	e.note(ino)
 	return whole
 }
@@ -93,13 +102,25 @@ func (l *Ledger) Take(ino dfs.Ino) error {
 	return l.drop(ino)
 }
 
+// Emptied forgets the bytes of a file that were lost for lack of space. A job that starts over must not fail for its first run.
+func (l *Ledger) Emptied(ino dfs.Ino) {
+	if l.size.Load() == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.entries[ino]; e != nil && !e.changes && errors.Is(e.err, dfs.ENOSPC) {
+		_ = l.drop(ino)
+	}
+}
+
 // TakeAll is Take for a sync of all files.
 func (l *Ledger) TakeAll() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := len(l.entries)
 	for ino := range l.entries {
-		if lost := l.drop(ino); err == nil {
+		if lost := l.drop(ino); err == nil && !errors.Is(lost, ErrGivenUp) {
 			err = fmt.Errorf("writes to %d files are lost, one is inode %d: %w", n, ino, lost)
 		}
 	}
