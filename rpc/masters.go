@@ -632,8 +632,8 @@ func (m *Masters) learnLocked(h *metapb.HelloReply) {
 			m.addrs = append(m.addrs, addr)
 		}
 	}
-	if len(h.Masters) > 0 && h.Leading {
-		// The leader's list is complete. The seeds stay as a way back.
+	if len(h.Masters) > 0 && h.Leading && !m.answered.IsZero() {
+		// The list of a leader that serves calls is complete; one on an old folder serves none. The seeds stay as a way back.
 		m.addrs = slices.DeleteFunc(m.addrs, func(addr string) bool {
 			return !slices.Contains(h.Masters, addr) && !slices.Contains(m.seeds, addr)
 		})

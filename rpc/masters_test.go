@@ -548,3 +548,29 @@ func TestMastersLeavesAHungLeaderThatAnswersPolls(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderOnAnOldFolderHidesNoMaster(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		all := c.addrs
+		list := func(addrs []string) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.addrs = addrs
+		}
+		c.elect(all[0])
+		m := c.masters(all[0])
+		if _, err := ask(within(t, time.Second), m); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		list(all[:1])
+		_ = m.Call(within(t, time.Minute), func(context.Context, *grpc.ClientConn) error { return Unavailable("old metadata") })
+		c.stop(all[0])
+		list(all)
+		c.elect(all[1])
+		if _, err := ask(within(t, 5*time.Second), m); err != nil {
+			t.Error(err)
+		}
+	})
+}
