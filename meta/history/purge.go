@@ -53,7 +53,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 			buckets, err = bucketFolders(v)
 		}
 		if err == nil {
-			versioned, err = purge.HasVersions(v, place, buckets, req.Recursive)
+			versioned, err = purge.HasVersions(v, place, req.Recursive)
 		}
 		if err == nil {
 			copies, err = purge.Find(v, place, snapshots, buckets, req.Recursive, ctx.Err)
@@ -75,7 +75,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	if copies.Folders && !req.Recursive {
 		notes = append(notes, "the path was a folder too, whose files stay unless you add --recursive")
 	}
-	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
+	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 && copies.Keys.Count == 0 {
 		return nil, nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
 	}
 	if err != nil {
@@ -93,7 +93,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 		notes = append(notes, "a purge does not reach "+strings.Join(others, ", nor "))
 	}
 	if !req.DryRun {
-		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
+		if err = k.purgeAll(ctx, copies.Inodes); err == nil && copies.Keys.Count == 0 {
 			err = k.checkPurged(ctx, place, snapshots, req.Recursive)
 		}
 	}
@@ -101,10 +101,10 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	case err != nil, req.DryRun && len(copies.Inodes) > 0: // what was found is purged all the same
 	case late != "":
 		err = errLate(late)
+	case copies.Keys.Count > 0:
+		err = status.Errorf(codes.FailedPrecondition, "some files are not purged, because a bucket keeps versions with their data at %v: delete those by their ids with an S3 client, and purge again", &copies.Keys)
 	case versioned:
 		err = status.Error(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but its bucket keeps versions: delete them by their ids with an S3 client")
-	case copies.Keys.Count > 0:
-		err = status.Errorf(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but a bucket keeps versions with its data at %v: delete them by their ids with an S3 client", &copies.Keys)
 	case len(copies.Earlier) > 0:
 		err = status.Errorf(codes.FailedPrecondition, "no version is left at this path, but %s", earlierText(copies.Earlier))
 	}

@@ -31,7 +31,7 @@ type Copies struct {
 	Removal   *meta.TreeJob   // a job that holds a tree on the way, so the rest is not valid; nil: none
 	Strays    []Stray         // among the inodes
 	Earlier   []string        // former paths of the inodes, at which files stay that may be their older versions
-	Keys      leftout.Names   // of old versions of objects that have the bytes of these files
+	Keys      leftout.Names   // elsewhere, whose old versions have the bytes of such files. Inodes lacks those: only they lead the next purge there
 }
 
 // A visit is a folder with the rest of the path. Without a rest, the folder was at the target or below it.
@@ -122,7 +122,8 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 	if c.Earlier, err = s.earlier(place); err != nil {
 		return c, err
 	}
-	if c.Keys, err = s.keptAsVersions(buckets); err != nil {
+	var kept map[dfs.Ino]bool
+	if c.Keys, kept, err = s.keptAsVersions(place); err != nil {
 		return c, err
 	}
 	var relatives, last []dfs.Ino
@@ -138,7 +139,11 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 	for _, ino := range parts {
 		err = cmp.Or(err, s.count(&c, ino))
 	}
-	c.Inodes = slices.Concat(c.Inodes, relatives, last)
+	stays := func(ino dfs.Ino) bool { return kept[ino] }
+	if slices.ContainsFunc(relatives, stays) { // any other file may be the way to it
+		relatives, last = nil, nil
+	}
+	c.Inodes = slices.Concat(c.Inodes, relatives, slices.DeleteFunc(last, stays))
 	return c, err
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // HasVersions reports whether a bucket keeps old versions at a target, or with below under it. Only S3 removes those.
-func HasVersions(v meta.View, target meta.Target, buckets []dfs.Ino, below bool) (bool, error) {
+func HasVersions(v meta.View, target meta.Target, below bool) (bool, error) {
 	deepest, n, err := v.Deepest(target)
 	if err == nil && n > 0 && (n == len(target.Names()) || !deepest.IsDir()) {
 		deepest, n, err = v.Deepest(target.Prefix(n - 1))
@@ -35,10 +35,9 @@ func HasVersions(v meta.View, target meta.Target, buckets []dfs.Ino, below bool)
 	if k != nil && (has(k.Bucket, k.Text+"\x00") || below && has(k.Bucket, k.Text+"/") || (!whole || below && rest == "") && has(k.Bucket, k.Text)) {
 		return true, err
 	}
+	buckets, failure := versions.Folders(v.Rows)
+	err = cmp.Or(err, failure)
 	found := below && slices.ContainsFunc(buckets, func(top dfs.Ino) bool {
-		if !has(top, "") {
-			return false
-		}
 		own, failure := v.Path(top)
 		_, inside := object.Below(target.Path(), own)
 		err = cmp.Or(err, failure)
@@ -47,10 +46,9 @@ func HasVersions(v meta.View, target meta.Target, buckets []dfs.Ino, below bool)
 	return found, err
 }
 
-// keptAsVersions finds Copies.Keys. A rename in a bucket leaves a version under the old key, which is another inode with the same
-// bytes. So it goes by where the files begin.
-func (s *search) keptAsVersions(buckets []dfs.Ino) (keys leftout.Names, err error) {
-	const page = 1024
+// keptAsVersions finds Copies.Keys, and the files whose bytes they have. A rename in a bucket leaves a version under the old key,
+// which is another inode with the same bytes. So it goes by where the files begin.
+func (s *search) keptAsVersions(place meta.Target) (keys leftout.Names, kept map[dfs.Ino]bool, err error) {
 	start := func(v meta.View, ino dfs.Ino) dfs.Extent {
 		list, _, failure := v.Extents(ino, 0, 1)
 		if err = cmp.Or(err, meta.FailureOf(failure), s.stop()); len(list) == 0 {
@@ -58,32 +56,40 @@ func (s *search) keptAsVersions(buckets []dfs.Ino) (keys leftout.Names, err erro
 		}
 		return dfs.Extent{Chunk: list[0].Chunk, Record: list[0].Record, Start: list[0].Start}
 	}
-	purged := sync.OnceValue(func() map[dfs.Extent]bool {
-		starts := map[dfs.Extent]bool{}
+	purged := sync.OnceValue(func() map[dfs.Extent][]dfs.Ino {
+		starts := map[dfs.Extent][]dfs.Ino{}
 		for ino := range s.files {
 			spans, failure := s.versions(ino, math.MaxUint64)
 			err = cmp.Or(err, failure)
 			for _, having := range spans {
-				starts[start(s.v.At(having[0]), ino)] = true
+				first := start(s.v.At(having[0]), ino)
+				starts[first] = append(starts[first], ino)
 			}
-			starts[start(s.v, ino)] = true
+			first := start(s.v, ino)
+			starts[first] = append(starts[first], ino)
 		}
 		delete(starts, dfs.Extent{})
 		return starts
 	})
+	kept = map[dfs.Ino]bool{}
+	buckets, err := versions.Folders(s.v.Rows)
 	for _, bucket := range buckets {
-		for from, more := "", true; more && err == nil; {
-			var list []*row.OldVersion
-			list, err = versions.Scan(s.v.Rows, bucket, "", from, page)
-			more = len(list) == page
-			for _, o := range list {
-				if from = versions.Position(o.Key, o.Number); o.Ino != 0 && purged()[start(s.v, o.Ino)] {
-					top, failure := s.v.Path(bucket)
-					keys.Add(path.Join(top, o.Key))
-					err = cmp.Or(err, failure)
-				}
+		top, pathErr := s.v.Path(bucket)
+		scanErr := versions.Each(s.v.Rows, bucket, "", "", func(o *row.OldVersion) (bool, error) {
+			rest, inside := object.Below(place.Path(), path.Join(top, object.Path(o.Key)))
+			if o.Ino == 0 || inside && (s.below || rest == "/") { // HasVersions finds these each time
+				return true, nil
 			}
-		}
+			files := purged()[start(s.v, o.Ino)]
+			for _, ino := range files {
+				kept[ino] = true
+			}
+			if len(files) > 0 {
+				keys.Add(path.Join(top, o.Key))
+			}
+			return true, err
+		})
+		err = cmp.Or(err, meta.FailureOf(pathErr), scanErr)
 	}
-	return keys, err
+	return keys, kept, err
 }

@@ -32,18 +32,16 @@ func (c *conversion) eachVersion(ctx context.Context, v meta.View, fn func(membe
 	for _, bucket := range buckets {
 		whole, wholeErr := liesIn(v, bucket, top)
 		part, partErr := liesIn(v, top, bucket)
-		err = cmp.Or(err, wholeErr, partErr)
-		for from, more := "", whole || part; more && err == nil; err = cmp.Or(err, ctx.Err()) {
-			var page []*row.OldVersion
-			page, err = versions.Scan(v.Rows, bucket, "", from, convertPage)
-			for more = len(page) == convertPage; len(page) > 0 && err == nil; page = page[1:] {
-				var m member
-				from = versions.Position(page[0].Key, page[0].Number)
-				if m, err = c.memberOf(v, bucket, page[0]); m.ino != 0 {
-					err = fn(m)
-				}
-			}
+		if err = cmp.Or(err, wholeErr, partErr); err != nil || !whole && !part {
+			continue
 		}
+		err = versions.Each(v.Rows, bucket, "", "", func(o *row.OldVersion) (bool, error) {
+			m, err := c.memberOf(v, bucket, o)
+			if m.ino != 0 {
+				err = fn(m)
+			}
+			return true, cmp.Or(err, ctx.Err())
+		})
 	}
 	return err
 }

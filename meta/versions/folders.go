@@ -30,7 +30,7 @@ func EachBelow(r Reader, folder dfs.Ino, fn func(*row.Inode) (more bool, err err
 	if k == nil {
 		return err
 	}
-	return each(r, k.Bucket, k.Text, "", func(o *row.OldVersion) (bool, error) {
+	return Each(r, k.Bucket, k.Text, "", func(o *row.OldVersion) (bool, error) {
 		in, err := inode(r, cmp.Or(o.Ino, o.Marker))
 		if in == nil {
 			return err == nil, err

@@ -130,14 +130,15 @@ func Position(key string, n uint64) string { return string(row.VersionKey(0, 0, 
 
 // Scan returns at most limit rows of a bucket whose keys have a prefix, from a key or Position on.
 func Scan(r Reader, bucket dfs.Ino, prefix, from string, limit int) (list []*row.OldVersion, err error) {
-	err = each(r, bucket, prefix, from, func(o *row.OldVersion) (bool, error) {
+	err = Each(r, bucket, prefix, from, func(o *row.OldVersion) (bool, error) {
 		list = append(list, o)
 		return len(list) < limit, nil
 	})
 	return list, err
 }
 
-func each(r Reader, bucket dfs.Ino, prefix, from string, fn func(*row.OldVersion) (more bool, err error)) error {
+// Each is Scan, while fn wants more.
+func Each(r Reader, bucket dfs.Ino, prefix, from string, fn func(*row.OldVersion) (more bool, err error)) error {
 	all, end := string(row.Key1(row.KindVersion, uint64(bucket))), prefix+"\xff\xff\xff\xff\xff\xff\xff\xff\xff"
 	if from >= end {
 		return nil

@@ -346,3 +346,26 @@ func TestNothingDestroysALockedVersion(t *testing.T) {
 	}
 	s.check()
 }
+
+func TestPurgeFailsUntilTheVersionsAreGone(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	purge := func(path string) error {
+		return s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+			return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte(path)}, Recursive: true, OtherPaths: true}))
+		})
+	}
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")))
+	id := versionFrom(t, s.root, http.MethodPut, "box/k", "secret")
+	must(t, s.tree.Rename("box/k", "outside"))
+	s.takeSnapshot("s")
+	must(t, s.tree.WriteFile("outside", nil, 0)) // only the snapshot leads to the version now
+	for range 2 {
+		refused(t, purge("outside"), "/box/k")
+	}
+	must(t, remove(s.root, "box/k?versionId="+id), purge("outside"))
+
+	entry, err := s.store.Named(t.Context(), "box")
+	must(t, err, s.store.PutBucket(t.Context(), &metapb.PutBucketRequest{Bucket: entry, Remove: true}), s.tree.Mkdir("top", 0o755), s.tree.Rename("box", "top/box"))
+	refused(t, purge("top"), "keeps versions")
+}
