@@ -119,7 +119,7 @@ func (a ACL) Chmod(mode uint32) {
 // HandOver returns the list of a file for a new owner, who may read and write. All others keep their permissions, and so
 // does the former owner. The list may be nil.
 func (a ACL) HandOver(file *dfs.Attr) ACL {
-	if a == nil {
+	if a == nil || file.Mode&0o070 == 0 { // see NeedsACL
 		a = ACL{{Tag: TagOwner, ID: noID}, {Tag: TagOwnGroup, ID: noID}, {Tag: TagOther, ID: noID}}
 		a.Chmod(file.Mode)
 	}

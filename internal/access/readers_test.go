@@ -33,3 +33,11 @@ func TestNewReader(t *testing.T) {
 		}
 	}
 }
+
+func TestHandOverWakesNoEntryBehindAnEmptyMask(t *testing.T) {
+	list := ACL{{TagOwner, 6, 0}, {TagUser, 6, 9}, {TagOwnGroup, 4, 0}, {TagMask, 0, 0}, {TagOther, 4, 0}}.HandOver(&dfs.Attr{Mode: 0o604, UID: 1})
+	file, user := &dfs.Attr{Mode: list.Mode(), UID: 2}, &dfs.Cred{UID: 9, GID: 9}
+	if May(file, list.Encode(), user, Read) != nil || May(file, list.Encode(), user, Write) == nil {
+		t.Errorf("user 9 could only read, and the list is now %v", list)
+	}
+}
