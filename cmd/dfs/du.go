@@ -42,7 +42,8 @@ func newDu(g *global) *cobra.Command {
 		Short: "Show the disk usage of a folder, with its snapshots and trash",
 		Long: `Sums up a tree at the masters. BYTES and FILES are what a quota would count: holes take
 nothing, folders are files, and a file with several names counts once. HISTORY is the bytes
-that snapshots and the trash keep of files that are or were there.
+that snapshots and the trash keep of files that are or were there, and those of old S3 versions.
+A quota counts these versions too.
 
 Any user can run this on a mount. A folder that the user may not list counts as empty.
 
