@@ -186,11 +186,12 @@ func (p Policy) Names(effect Effect, id string) bool {
 	return slices.ContainsFunc(p, func(s statement) bool { return s.Effect == effect && slices.Contains(s.Principal, id) })
 }
 
-// MayDeny reports whether the policy denies a caller an action for any resource, under any condition.
+// MayDeny reports whether the policy denies a caller an action for any resource, under any condition. An Allow with
+// NotResource counts too.
 func (p Policy) MayDeny(caller, action string) bool {
 	return slices.ContainsFunc(p, func(s statement) bool {
 		s.Resource, s.conditions = list[string]{"*"}, nil
-		return s.Effect == Deny && s.concerns(&Request{Caller: caller, Actions: []string{action}})
+		return (s.Effect == Deny || len(s.NotResource) > 0) && s.concerns(&Request{Caller: caller, Actions: []string{action}})
 	})
 }
 

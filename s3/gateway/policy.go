@@ -59,6 +59,9 @@ func (g *Gateway) limitsOf(k *metapb.AccessKey) (policy.Policy, error) {
 
 // keyAllows asks the policy of the caller's key. A snapshot needs the right under both names.
 func (r *request) keyAllows(b *bucket, w *wish) bool {
+	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
+		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
+	}
 	return r.limits == nil || r.ask(r.limits, b, w) == policy.Allow && (b.snapshot == "" || r.keyAllows(&bucket{entry: &metapb.Bucket{Name: b.name}}, w))
 }
 
@@ -90,7 +93,10 @@ func (r *request) question(b *bucket, w *wish) *policy.Request {
 	if w.action == "s3:GetObjectAttributes" { // it tells what a HEAD does
 		q.Actions = append(q.Actions, "s3:GetObject")
 	}
-	if w.version != "" && !r.asks("retention", "legal-hold") && w.action != "s3:PutObject" {
+	if w.action == "s3:ListBucketVersions" {
+		q.Denied = []string{"s3:ListBucket"}
+	}
+	if w.version != "" && w.key != "" && !r.asks("retention", "legal-hold") && w.action != "s3:PutObject" {
 		plain := q.Actions
 		for _, name := range plain {
 			q.Actions = append(q.Actions, strings.Replace(name, "Object", "ObjectVersion", 1))
