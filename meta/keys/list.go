@@ -108,6 +108,9 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 		return nil
 	}
 	own := base != "" && base >= l.from && meta.IsKey(dir)
+	if dir.Size == 0 && !own {
+		return nil
+	}
 	for start, wanted, more := "", l.q.Limit+1, true; more && !l.done; own = false {
 		if rest, inside := strings.CutPrefix(l.from, base); inside {
 			part, _ := object.Cut(rest)
@@ -123,7 +126,7 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 		if own && (len(list) == 0 || list[0].Part != "") {
 			l.add(base, dir.Ino)
 		}
-		had := len(l.page.Keys)
+		had := len(l.page.Keys) + l.looked
 		for _, c := range list {
 			if l.done {
 				break
@@ -133,7 +136,7 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 			}
 			start = c.Part + "\x01"
 		}
-		wanted = min(2*(len(l.page.Keys)-had), l.q.Limit) + 2 // a delimiter may pass over most names
+		wanted = min(2*(len(l.page.Keys)+l.looked-had), l.q.Limit+min(l.looked, sortedMax)) + 2 // a delimiter may pass over most names
 	}
 	return nil
 }
@@ -153,6 +156,8 @@ func (l *lister) child(key string, c row.Child) error {
 		has, err := l.hasKeys(c.Ino, object.KeyMax/2)
 		if has {
 			l.add(common, 0)
+		} else {
+			l.skip(key)
 		}
 		return err
 	case common != "":
@@ -189,6 +194,10 @@ func (l *lister) hasKeys(folder dfs.Ino, depthMax int) (has bool, err error) {
 	if err != nil || dir == nil || depthMax == 0 || meta.IsKey(dir) || dir.Size+2 > uint64(dir.Nlink) {
 		return true, meta.FailureOf(err)
 	}
+	if dir.Size == 0 {
+		l.Seen = append(l.Seen, folder)
+		return false, nil
+	}
 	err = l.V.Rows.Scan(row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder)), func(_, b []byte) (bool, error) {
 		list, err := row.DecodeDentries(b)
 		for i := 0; i < len(list) && !has && err == nil; i++ {
@@ -204,7 +213,7 @@ func (l *lister) hasKeys(folder dfs.Ino, depthMax int) (has bool, err error) {
 
 // skip ends the page at an entry without keys, if there were very many.
 func (l *lister) skip(key string) {
-	if l.looked++; l.looked >= listedMax && key >= l.from && !l.done && l.common(key) == "" {
+	if l.looked++; l.looked >= listedMax && key >= l.from && !l.done && cmp.Or(l.common(key), key) == key {
 		l.page.Next, l.done = key, true
 	}
 }

@@ -333,9 +333,12 @@ func (r *request) removeFolder(b *bucket) error {
 }
 
 func (r *request) checkEmpty(b *bucket) error {
-	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1, Versions: true})
-	if len(page.GetKeys()) > 0 {
-		return dfs.ENOTEMPTY
+	for q := (objects.Query{Delimiter: "/", Limit: 1, Versions: true}); ; {
+		page, err := b.List(r.ctx, q)
+		if len(page.GetKeys()) > 0 {
+			return dfs.ENOTEMPTY
+		} else if q.After = page.GetNext(); q.After == "" {
+			return err
+		}
 	}
-	return err
 }
