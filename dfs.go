@@ -285,6 +285,8 @@ const (
 	// FlagForeign marks a device or a privileged program in a mirror. Another cluster has made it, so it must give users no rights.
 	// It ends without a recall.
 	FlagForeign
+	// FlagVersioned marks a file in a bucket with versions. Its bytes must be committed before it is emptied or removed.
+	FlagVersioned
 )
 
 // File type bits of Attr.Mode, as in Linux.

@@ -148,17 +148,10 @@ func (in *inode) overwrites() bool {
 }
 
 func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
-	p := &metapb.SetAttr{
-		Ino: uint64(ino), Mode: s.Mode, Uid: s.UID, Gid: s.GID, Size: s.Size,
+	return &metapb.SetAttr{
+		Ino: uint64(ino), Mode: s.Mode, Uid: s.UID, Gid: s.GID, Size: s.Size, Atime: rpc.OptionalTime(s.Atime), Mtime: rpc.OptionalTime(s.Mtime),
 		AtimeNow: s.AtimeNow, MtimeNow: s.MtimeNow, Handle: s.Handle, KillSuid: s.KillSuid,
 	}
-	if s.Atime != nil {
-		p.Atime = rpc.TimeToProto(*s.Atime)
-	}
-	if s.Mtime != nil {
-		p.Mtime = rpc.TimeToProto(*s.Mtime)
-	}
-	return p
 }
 
 func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
@@ -257,7 +250,8 @@ func (in *inode) flushBefore(ctx context.Context, size int64) error {
 	}
 	for {
 		in.mu.Lock()
-		if in.data.IsDirty() && in.data.Dirty.Segs[0].Off < size {
+		kept := size == 0 && in.attr.Flags&dfs.FlagVersioned != 0 // the bytes become an old version, or a quota refuses that
+		if in.data.IsDirty() && (kept || in.data.Dirty.Segs[0].Off < size) {
 			in.submitLocked()
 		}
 		pending := len(in.data.Submitted) > 0
@@ -269,8 +263,9 @@ func (in *inode) flushBefore(ctx context.Context, size int64) error {
 		if !pending {
 			return nil
 		}
-		if size == 0 && in.fs.Rules()&dfs.RuleQuotas != 0 { // the leader refuses if an old version of S3 does not fit
+		if kept {
 			in.fs.app.Push()
+			in.fs.changes.Hurry()
 			short, cancel := context.WithTimeout(ctx, uncoveredWait)
 			_ = in.file.Wait(short, seq) // await reports it
 			cancel()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"dfs"
@@ -11,9 +12,9 @@ import (
 
 // flushForTrash writes back the file at a name that is about to go, if the trash or a bucket with versions may take the file.
 func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
-	dir, _ := fs.leases.Attr(parent)
-	kept := dir.Flags&dfs.FlagAside != 0
-	if !kept && fs.Rules()&dfs.RuleTrash == 0 {
+	dir, known := fs.leases.Attr(parent)
+	trash := fs.Rules()&dfs.RuleTrash != 0
+	if known && dir.Flags&dfs.FlagAside == 0 && !trash {
 		return nil
 	}
 	at := lease.NameIn{Parent: parent, Name: name}
@@ -21,13 +22,12 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	in := fs.named(parent, name)
 	if in != nil {
 		defer in.release()
-	}
-	if in != nil && attr == nil {
 		in.mu.Lock()
-		attr = new(in.attr)
+		attr = cmp.Or(attr, new(in.attr))
 		in.mu.Unlock()
 	}
-	old := !absent && fs.trashes.NoteRemoval(at, attr, fs.link.LeaderTime().Unix())
+	kept := dir.Flags&dfs.FlagAside != 0 || in != nil && attr.Flags&dfs.FlagVersioned != 0
+	old := trash && !absent && fs.trashes.NoteRemoval(at, attr, fs.link.LeaderTime().Unix())
 	if in == nil || !kept && !old && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}

@@ -236,7 +236,7 @@ func (c *cloner) create(from *row.Inode, parent dfs.Ino) (*copied, error) {
 	if c.volume != nil && (in.IsDir() || in.IsFile()) {
 		in.Layout = cmp.Or(c.volume.Layout, in.Layout)
 	}
-	if in.IsDir() {
+	if in.S3.Versioned = c.bucket != 0 && in.IsFile(); in.IsDir() {
 		in.Nlink, in.Size, in.Parent = 2, 0, parent
 		in.S3.Versions.Bucket = c.bucket
 		if in.Flags = from.Flags & dfs.FlagOwnPolicy; in.Ino == j.Top && c.volume != nil {

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // firstRecord is where the first record of a fragment's file begins, after the file's header.
@@ -180,7 +181,7 @@ func (tx *tx) commitFile(f *FileCommit, in *row.Inode, owner dfs.SessionID) erro
 		return tx.moveFile(f, in)
 	}
 	if len(f.Extents) > 0 || f.SizeMin > in.Size {
-		if err := tx.keepBytes(in, false); err != nil {
+		if err := tx.keepBytes(in, versions.FirstByte(f.Extents), false); err != nil {
 			return err
 		}
 		in.NewBytes()

@@ -96,7 +96,7 @@ func (o *CopyRange) apply(tx *tx) (Reply, error) {
 	if c.bytes == 0 {
 		return tx.attr(c.to), nil
 	}
-	if err := tx.keepBytes(c.to, false); err != nil {
+	if err := tx.keepBytes(c.to, o.ToOff, false); err != nil {
 		return Reply{}, err
 	}
 	if err := tx.cut(c.to, o.ToOff, o.ToOff+c.bytes); err != nil {

@@ -19,11 +19,11 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	}
 	end := o.Off + o.Len
 	changes := o.Mode&dfs.FallocKeepSize == 0 && end > in.Size
-	if holes && (versions.IsSettled(in) || in.S3.DigestRow) {
+	if holes && (versions.IsSettled(in) || in.S3.DigestRow || in.S3.Versioned) {
 		err = tx.v.eachRowIn(in, o.Off, end, func(dfs.Extent) bool { changes = true; return false })
 	}
 	if err == nil && changes {
-		err = tx.keepBytes(in, false)
+		err = tx.keepBytes(in, o.Off, false)
 	}
 	if err != nil {
 		return Reply{}, err

@@ -171,11 +171,15 @@ func (tx *tx) newVersionID(in *row.Inode) object.VersionID {
 	return object.NewVersionID(tx.c.Time, uint64(in.Ino), ^in.Change)
 }
 
-// keepBytes comes before a change of a file's bytes. all says that none of them stays.
-func (tx *tx) keepBytes(in *row.Inode, all bool) (err error) {
+// keepBytes comes before a change of a file's bytes from an offset on. all says that none of them stays.
+func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 	var copied object.Digest
 	if in.S3.DigestRow && in.Written != 0 {
 		copied, err = (&KeyReader{V: tx.v}).Digest(in)
+	}
+	if !all && versions.Spoils(in, from, tx.c.Time) { // nothing else bounds these copies
+		full := tx.mayKeep(in, 0)
+		all, err = full == nil, cmp.Or(err, FailureOf(full))
 	}
 	if all || versions.IsSettled(in) || copied.ETag != "" {
 		err = cmp.Or(err, tx.keepVersion(in))
@@ -201,18 +205,13 @@ func (tx *tx) keepLabels(in *row.Inode, name string) error {
 	return tx.keepVersion(in)
 }
 
-// enterVersions follows a new name. A folder takes the mark of its parent. An object from elsewhere must not bring an id that the key has had.
+// enterVersions follows a new name. An object from elsewhere must not bring an id that the key has had.
 func (tx *tx) enterVersions(in, dir *row.Inode) {
-	m, bucket := &in.S3.Versions, dir.S3.Versions.Bucket
-	if in.IsDir() && m.Bucket != in.Ino && !in.S3.Uploads {
-		if m.Bucket = bucket; bucket != 0 {
-			in.Flags |= dfs.FlagAside // for the reply
-		}
-	}
+	versions.Enter(in, dir)
 	switch tx.c.Op.(type) {
 	case *Rename, *Link, *Untrash:
-		if bucket != 0 && versions.IsSettled(in) {
-			m.ID = tx.newVersionID(in)
+		if dir.S3.Versions.Bucket != 0 && versions.IsSettled(in) {
+			in.S3.Versions.ID = tx.newVersionID(in)
 		}
 	}
 }

@@ -76,15 +76,6 @@ func (r *KeyReader) Named(dir *row.Inode, name string) (*row.Inode, error) {
 	return r.Inode(b.List[i].Ino)
 }
 
-// standsFor reports whether an inode under a name is a part. The inode may be nil.
-func standsFor(in *row.Inode, name, part string) bool {
-	if in == nil {
-		return false
-	}
-	own, ok := object.PartOf(name, in.Type(), in.S3.Long)
-	return ok && own == part
-}
-
 // occupant is a name in a folder, and its inode.
 type occupant struct {
 	name string
@@ -105,7 +96,7 @@ func (r *KeyReader) occupants(dir *row.Inode, part string) (o occupants, err err
 		switch {
 		case err != nil:
 			return o, err
-		case standsFor(in, name, part):
+		case in.StandsFor(name, part):
 			if o.files = append(o.files, occupant{name, in}); !in.S3.Outdone || name == part {
 				o.object = cmp.Or(o.object, in)
 			}
@@ -177,7 +168,7 @@ func (r *KeyReader) Walk(dir *row.Inode, from Spot) (Way, error) {
 			name, rest = object.UploadsName, w.Key
 		}
 		in, err := r.Named(w.Dir, name)
-		if err != nil || in == nil || !in.IsDir() || !w.Unmade && !standsFor(in, name, part) {
+		if err != nil || in == nil || !in.IsDir() || !w.Unmade && !in.StandsFor(name, part) {
 			return w, err
 		}
 		w.Steps, w.Folders = append(w.Steps, Entrance{Folder: w.Folder, Name: name, Ino: in.Ino}), append(w.Folders, in)

@@ -86,7 +86,7 @@ func (o *Recover) target(tx *tx, from *row.Inode, snapshot uint64) (*row.Inode, 
 		if err == nil && (in.Type() != from.Type() || !in.IsDir() && !in.IsFile()) {
 			err = dfs.EINVAL
 		} else if err == nil {
-			err = cmp.Or(tx.keepBytes(in, false), tx.inheritFilled(in, from, snapshot))
+			err = cmp.Or(tx.keepBytes(in, in.Size, false), tx.inheritFilled(in, from, snapshot))
 		}
 		return in, err
 	}

@@ -25,7 +25,7 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if o.Size != nil && *o.Size != in.Size {
-		err = tx.keepBytes(in, *o.Size == 0)
+		err = tx.keepBytes(in, *o.Size, *o.Size == 0)
 	} else if o.Size != nil || o.Mtime != nil || o.MtimeNow {
 		err = tx.keepLabels(in, object.DigestXattr)
 	}

@@ -359,7 +359,7 @@ func (o *Amend) traits(f *Footprint) Traits {
 
 func (o *PutVersioning) traits(f *Footprint) Traits {
 	f.inode(o.Bucket, false)
-	return Traits{Level: TrustLevel, Bytes: (&Prune{Entries: o.Entries}).traits(f).Bytes}
+	return Traits{Level: TrustLevel, Bytes: 9*len(o.Shown) + (&Prune{Entries: o.Entries}).traits(f).Bytes}
 }
 
 func (*Draft) traits(*Footprint) Traits { return Traits{Level: ObjectLevel} }

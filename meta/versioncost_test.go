@@ -64,3 +64,20 @@ func TestCostOfVersionsFollowsTheAnswer(t *testing.T) {
 		t.Errorf("the current version of a deep key takes %d rows: %v", rows, cmp.Or(err, keyErr, pickErr))
 	}
 }
+
+func TestOnlyDamageToARestingFileKeepsAVersion(t *testing.T) {
+	b := newBench(t)
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Entries: []Entrance{{}}})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
+	ino := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From)
+	b.do(&Create{Parent: dfs.RootIno, Name: "f", Ino: ino, Mode: dfs.TypeFile | 0o644})
+	for _, step := range []struct{ rest, size, kept int }{{0, 5, 0}, {0, 4, 0}, {3600, 9, 0}, {3600, 8, 1}, {0, 7, 1}} {
+		b.now += int64(step.rest)
+		b.do(&SetAttr{Ino: ino, Size: new(uint64(step.size))})
+		if list, err := versions.Scan(b.view().Rows, dfs.RootIno, "", "", 9); len(list) != step.kept {
+			t.Errorf("%+v: %d versions, %v", step, len(list), err)
+		}
+	}
+	b.check()
+}

@@ -14,6 +14,7 @@ import (
 type PutVersioning struct {
 	Bucket  dfs.Ino
 	Entries []Entrance // that of the bucket needs no name
+	Shown   []dfs.Ino  // with these, it only fixes the ids of files
 	object.Versioning
 }
 
@@ -21,6 +22,8 @@ func (o *PutVersioning) apply(tx *tx) (Reply, error) {
 	top, err := tx.dir(o.Bucket)
 	if err = cmp.Or(err, tx.needOwn()); err != nil {
 		return Reply{}, err
+	} else if len(o.Shown) > 0 {
+		return Reply{}, versions.Settle(top.S3.Versions.Rule, o.Shown, tx.inode)
 	}
 	m := &top.S3.Versions
 	switch tx.change(top); {
@@ -51,6 +54,8 @@ func (o *PutVersioning) mark(tx *tx) error {
 		if in.Dirty, in.InPlace = true, !in.IsDir(); in.IsDir() {
 			in.S3.Versions.Bucket = cmp.Or(in.S3.Versions.Bucket, o.Bucket)
 			tx.change(in)
+		} else {
+			versions.Adopt(in)
 		}
 	}
 	return nil
@@ -64,7 +69,7 @@ func (o *Publish) stamp(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
 	}
 	m := row.VersionMarks{ID: tx.newVersionID(in), Lock: k.WithDefault(o.Lock, tx.c.Time)}
 	if k.Status == object.Suspended {
-		m.ID, err = object.NullVersion, cmp.Or(err, tx.dropNull(k, o.If.NoneMatch == object.Any))
+		m.ID, err = object.NullVersion, cmp.Or(err, tx.dropNull(k, o.If.OnlyAdds))
 	} else if m.Lock.Mode != 0 {
 		m.LockedAt = tx.c.Time.Sec
 	}

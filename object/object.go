@@ -119,6 +119,8 @@ type Condition struct {
 	Ino    dfs.Ino
 	Change uint64
 	Rank   uint32 // of a version: the key has at least so many newer ones
+
+	OnlyAdds bool // the caller may replace nothing, so an old version null stays too
 }
 
 // Check fails with Unmet, or with ENOENT if the condition needs an object. a is nil if there is none.

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/session"
 	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -59,16 +60,11 @@ func (w *sender) wait(ctx context.Context, seq uint64) error {
 	defer w.store.fs.Activity().Wait(ctx, activity.Chunks).End()
 	ctx, cancel := w.store.link.Bound(ctx)
 	defer cancel()
-	for full := false; ; full = true {
-		if err := w.file.Wait(ctx, seq); err == nil {
-			_, err = w.result()
-			return err
-		} else if full && errors.Is(err, context.DeadlineExceeded) { // the leader has not made room in time
-			return dfs.ENOSPC
-		} else if !errors.Is(err, dfs.ENOSPC) || !w.store.link.AwaitRoom(ctx) {
-			return err
-		}
+	err := session.WhileRoomComes(ctx, w.store.link.AwaitRoom, func() error { return w.file.Wait(ctx, seq) })
+	if err == nil {
+		_, err = w.result()
 	}
+	return err
 }
 
 func (w *sender) result() (*Object, error) {

@@ -256,7 +256,7 @@ func conditionToProto(c object.Condition) *metapb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank}
+	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank, OnlyAdds: c.OnlyAdds}
 }
 
 // change sends changes, and again those whose folders have moved.

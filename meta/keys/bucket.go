@@ -33,6 +33,8 @@ type Bucket struct {
 	Folder dfs.Ino
 	// Seen has the inodes of today that the answers depend on, also after a verdict. Mounts may have unsent changes of them.
 	Seen []dfs.Ino
+	// Loose has the files in the answers whose ids would be lost with their next change.
+	Loose []*row.Inode
 
 	meta.KeyReader
 	today  meta.View

@@ -24,6 +24,9 @@ func (k *Bucket) idOf(in *row.Inode) object.VersionID {
 	if k.Rule() == nil || in == nil {
 		return 0
 	}
+	if versions.IsLoose(k.Rule(), in) {
+		k.Loose = append(k.Loose, in)
+	}
 	return versions.IDOf(k.Rule(), in)
 }
 

@@ -245,7 +245,7 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 	w, err := k.Way(string(c.Key))
 	switch {
 	case err != nil:
-	case k.Rule() != nil && w.Dir.S3.Versions.Bucket != k.Folder && c.Kind == metapb.ObjectChange_PUBLISH: // such as a renamed folder of uploads
+	case k.Rule() != nil && w.Dir.S3.Versions.Bucket != k.Folder && c.Kind != metapb.ObjectChange_DRAFT: // it would keep no version, as in a renamed folder of uploads
 		err = object.InTheWay
 	case k.Rule() == nil && (c.Lock != nil || c.Kind == metapb.ObjectChange_AMEND):
 		err = object.NoLocks

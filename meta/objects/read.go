@@ -40,7 +40,11 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		extents = foundExtents
 	}
 	hasClasses := l.group.Map().Settings[object.StorageClassesSetting] != ""
-	err = l.inBucket(ctx, l.group.Read, scope, func(k *keys.Bucket) (err error) {
+	var shown *keys.Bucket
+	find := func(k *keys.Bucket) (err error) {
+		if !scope.ByRules {
+			shown = k
+		}
 		if out.Bucket = uint64(k.Folder); req.About {
 			out.About, err = l.about(k)
 		} else if req.Place {
@@ -52,6 +56,10 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 			out.Stored, err = storedAs(k.V, o.Attr.Ino, false)
 		}
 		return err
+	}
+	err = l.settled(ctx, func() (*keys.Bucket, error) {
+		err := l.inBucket(ctx, l.group.Read, scope, find)
+		return shown, err
 	})
 	out.Version, out.Old, out.Marker = uint64(o.Version), o.Old, o.Version != 0 && errors.Is(err, dfs.ENOENT)
 	if o.Lock != (object.Lock{}) {
@@ -126,8 +134,17 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if req.Versions {
 		lister, q.AfterVersion = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion)
 	}
-	page, bucket, err := l.list(ctx, scope, q, lister)
-	out := &metapb.ListKeysReply{Bucket: uint64(bucket)}
+	var page keys.Page
+	out := &metapb.ListKeysReply{}
+	err = l.settled(ctx, func() (k *keys.Bucket, err error) {
+		if page, k, err = l.list(ctx, scope, q, lister); k != nil {
+			out.Bucket = uint64(k.Folder)
+		}
+		if !req.Versions || req.Ages {
+			return nil, err
+		}
+		return k, err
+	})
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err
 	}
@@ -152,12 +169,12 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 }
 
 // list reads the names of a page at one moment. If mounts have changed its files, it reads their attributes once more.
-func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, lister func(*keys.Bucket, keys.Query) (keys.Page, error)) (page keys.Page, bucket dfs.Ino, err error) {
+func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, lister func(*keys.Bucket, keys.Query) (keys.Page, error)) (page keys.Page, bucket *keys.Bucket, err error) {
 	began := l.now()
 	for {
 		q.Sort = l.term.Full() || l.group.Node().Level() < meta.ObjectLevel
 		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
-			bucket = k.Folder
+			bucket = k
 			page, err = lister(k, q)
 			return cmp.Or(err, k.Describe(page.Keys))
 		})
@@ -178,7 +195,7 @@ func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, list
 	quiet, err := l.flush(ctx, began, inos)
 	if err == nil && !quiet {
 		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
-			if q.Sort = true; k.Rule() != nil { // their writes have added versions
+			if bucket, q.Sort = k, true; k.Rule() != nil { // their writes have added versions
 				page, err = lister(k, q)
 			}
 			return cmp.Or(err, k.Describe(page.Keys))
@@ -204,5 +221,5 @@ func conditionOf(c *metapb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank, OnlyAdds: c.OnlyAdds}
 }

@@ -147,7 +147,7 @@ func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 			if w.cookie, left = e.Cookie, left-1; enters {
 				w.todo = append(w.todo, e.Ino)
 			}
-			if enters || in.IsFile() && in.LacksBacklink(row.Backlink{Folder: folder, Hash: v.Hash(e.Name)}) {
+			if enters || in.IsFile() && (!in.S3.Versioned || in.LacksBacklink(row.Backlink{Folder: folder, Hash: v.Hash(e.Name)})) {
 				found = append(found, meta.Entrance{Folder: folder, Name: e.Name, Ino: e.Ino})
 			}
 		}

@@ -41,7 +41,7 @@ func objectToProto(p *logpb.Command, op meta.Op) bool {
 		}}
 	case *meta.PutVersioning:
 		p.Op = &logpb.Command_PutVersioning{PutVersioning: &logpb.PutVersioning{
-			Bucket: uint64(op.Bucket), Entries: slice(op.Entries, entranceToProto),
+			Bucket: uint64(op.Bucket), Entries: slice(op.Entries, entranceToProto), Shown: slice(op.Shown, func(ino dfs.Ino) uint64 { return uint64(ino) }),
 			Status: uint32(op.Status), Locks: op.Locks, Mode: uint32(op.Mode), Days: uint32(op.Days), Years: uint32(op.Years),
 		}}
 	case *meta.Order:
@@ -88,7 +88,7 @@ func objectFromProto(p *logpb.Command) meta.Op {
 	case *logpb.Command_PutVersioning:
 		o := op.PutVersioning
 		return &meta.PutVersioning{
-			Bucket: dfs.Ino(o.Bucket), Entries: slice(o.Entries, entranceFromProto),
+			Bucket: dfs.Ino(o.Bucket), Entries: slice(o.Entries, entranceFromProto), Shown: slice(o.Shown, func(n uint64) dfs.Ino { return dfs.Ino(n) }),
 			Versioning: object.Versioning{Status: object.Status(o.Status), Locks: o.Locks, Mode: object.Mode(o.Mode), Days: uint16(o.Days), Years: uint16(o.Years)},
 		}
 	case *logpb.Command_Order:
@@ -131,14 +131,14 @@ func conditionToProto(c object.Condition) *logpb.Condition {
 	if c == (object.Condition{}) {
 		return nil
 	}
-	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank}
+	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: uint64(c.Ino), Change: c.Change, Rank: c.Rank, OnlyAdds: c.OnlyAdds}
 }
 
 func conditionFromProto(c *logpb.Condition) object.Condition {
 	if c == nil {
 		return object.Condition{}
 	}
-	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime, Ino: dfs.Ino(c.Ino), Change: c.Change, Rank: c.Rank, OnlyAdds: c.OnlyAdds}
 }
 
 func entranceToProto(e meta.Entrance) *logpb.Entrance {

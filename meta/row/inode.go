@@ -61,12 +61,13 @@ type objectMarks struct {
 	DigestRow bool    // a copy, whose digest is in the row of object.DigestXattr
 	HashedIn  dfs.Ino // the folder in which a copy has a hashed name, while it lacks object.LongXattr
 
-	Versions VersionMarks
+	Versions  VersionMarks
+	Versioned bool // a file that may have a name in a bucket with versions
 }
 
 // Copied returns the marks of a clone or a restored inode.
 func (m objectMarks) Copied() objectMarks {
-	m.Ordered, m.HashedIn, m.Versions = 0, 0, VersionMarks{}
+	m.Ordered, m.HashedIn, m.Versions, m.Versioned = 0, 0, VersionMarks{}, false
 	return m
 }
 
@@ -80,6 +81,7 @@ const (
 	markHashedIn
 	markSpent
 	markVersions
+	markVersioned
 	markEnd
 )
 
@@ -87,6 +89,9 @@ func (m *objectMarks) encode(b []byte) []byte {
 	var bits uint64
 	if m.Versions != (VersionMarks{}) {
 		bits |= markVersions
+	}
+	if m.Versioned {
+		bits |= markVersioned
 	}
 	if m.Spent {
 		bits |= markSpent
@@ -123,7 +128,7 @@ func (m *objectMarks) encode(b []byte) []byte {
 
 func (m *objectMarks) read(d *decoder) {
 	bits := d.Uvarint()
-	m.Spent = bits&markSpent != 0
+	m.Spent, m.Versioned = bits&markSpent != 0, bits&markVersioned != 0
 	m.Implied, m.Uploads, m.Ordered = bits&markImplied != 0, bits&markUploads != 0, d.Uvarint()
 	if m.DigestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
 		m.HashedIn = dfs.Ino(d.Uvarint())
@@ -146,7 +151,7 @@ func (in *Inode) KeepFolder() {
 }
 
 // MarkFlags follow from the marks, so no row has them.
-const MarkFlags = dfs.FlagObject | dfs.FlagAside
+const MarkFlags = dfs.FlagObject | dfs.FlagAside | dfs.FlagVersioned
 
 func (m *objectMarks) flags() (flags uint32) {
 	if m.Digest.ETag != "" || m.Long != "" || m.Outdone {
@@ -155,7 +160,19 @@ func (m *objectMarks) flags() (flags uint32) {
 	if m.Aside || m.Outdone || m.Versions.Bucket != 0 && m.Versions.Key == "" { // so mounts leave the names of these folders to the leader
 		flags |= dfs.FlagAside
 	}
+	if m.Versioned {
+		flags |= dfs.FlagVersioned
+	}
 	return flags
+}
+
+// StandsFor reports whether an inode under a name is a part of a key. The inode may be nil.
+func (in *Inode) StandsFor(name, part string) bool {
+	if in == nil {
+		return false
+	}
+	own, ok := object.PartOf(name, in.Type(), in.S3.Long)
+	return ok && own == part
 }
 
 // Mark returns the value of an attribute that the inode itself has; else it is empty.

@@ -6010,6 +6010,7 @@ type Condition struct {
 	Ino           uint64                 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
 	Change        uint64                 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
 	Rank          uint32                 `protobuf:"varint,7,opt,name=rank,proto3" json:"rank,omitempty"`
+	OnlyAdds      bool                   `protobuf:"varint,8,opt,name=only_adds,json=onlyAdds,proto3" json:"only_adds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6091,6 +6092,13 @@ func (x *Condition) GetRank() uint32 {
 		return x.Rank
 	}
 	return 0
+}
+
+func (x *Condition) GetOnlyAdds() bool {
+	if x != nil {
+		return x.OnlyAdds
+	}
+	return false
 }
 
 type Draft struct {
@@ -6734,6 +6742,7 @@ type PutVersioning struct {
 	Mode          uint32                 `protobuf:"varint,5,opt,name=mode,proto3" json:"mode,omitempty"`
 	Days          uint32                 `protobuf:"varint,6,opt,name=days,proto3" json:"days,omitempty"`
 	Years         uint32                 `protobuf:"varint,7,opt,name=years,proto3" json:"years,omitempty"`
+	Shown         []uint64               `protobuf:"varint,8,rep,packed,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6815,6 +6824,13 @@ func (x *PutVersioning) GetYears() uint32 {
 		return x.Years
 	}
 	return 0
+}
+
+func (x *PutVersioning) GetShown() []uint64 {
+	if x != nil {
+		return x.Shown
+	}
+	return nil
 }
 
 type Order struct {
@@ -7790,7 +7806,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
 	"\auploads\x18\x03 \x01(\bR\auploads\x12\x16\n" +
-	"\x06unmade\x18\x04 \x01(\bR\x06unmade\"\xc5\x01\n" +
+	"\x06unmade\x18\x04 \x01(\bR\x06unmade\"\xe2\x01\n" +
 	"\tCondition\x12\x14\n" +
 	"\x05match\x18\x01 \x01(\fR\x05match\x12\x1d\n" +
 	"\n" +
@@ -7799,7 +7815,8 @@ const file_log_proto_rawDesc = "" +
 	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01\x12\x10\n" +
 	"\x03ino\x18\x05 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x12\n" +
-	"\x04rank\x18\a \x01(\rR\x04rankB\a\n" +
+	"\x04rank\x18\a \x01(\rR\x04rank\x12\x1b\n" +
+	"\tonly_adds\x18\b \x01(\bR\bonlyAddsB\a\n" +
 	"\x05_sizeB\b\n" +
 	"\x06_mtime\"s\n" +
 	"\x05Draft\x12\x16\n" +
@@ -7864,7 +7881,7 @@ const file_log_proto_rawDesc = "" +
 	"\x04pick\x18\x02 \x01(\v2\x10.dfs.log.v1.PickR\x04pick\x12*\n" +
 	"\x04lock\x18\x03 \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x12%\n" +
 	"\x0esets_retention\x18\x04 \x01(\bR\rsetsRetention\x12\x1b\n" +
-	"\tsets_hold\x18\x05 \x01(\bR\bsetsHold\"\xc3\x01\n" +
+	"\tsets_hold\x18\x05 \x01(\bR\bsetsHold\"\xd9\x01\n" +
 	"\rPutVersioning\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\x04R\x06bucket\x12.\n" +
 	"\aentries\x18\x02 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\x12\x16\n" +
@@ -7872,7 +7889,8 @@ const file_log_proto_rawDesc = "" +
 	"\x05locks\x18\x04 \x01(\bR\x05locks\x12\x12\n" +
 	"\x04mode\x18\x05 \x01(\rR\x04mode\x12\x12\n" +
 	"\x04days\x18\x06 \x01(\rR\x04days\x12\x14\n" +
-	"\x05years\x18\a \x01(\rR\x05years\"\x1f\n" +
+	"\x05years\x18\a \x01(\rR\x05years\x12\x14\n" +
+	"\x05shown\x18\b \x03(\x04R\x05shown\"\x1f\n" +
 	"\x05Order\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\"P\n" +
 	"\n" +

@@ -333,6 +333,7 @@ type Condition struct {
 	Ino           uint64                 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
 	Change        uint64                 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
 	Rank          uint32                 `protobuf:"varint,7,opt,name=rank,proto3" json:"rank,omitempty"`
+	OnlyAdds      bool                   `protobuf:"varint,8,opt,name=only_adds,json=onlyAdds,proto3" json:"only_adds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +415,13 @@ func (x *Condition) GetRank() uint32 {
 		return x.Rank
 	}
 	return 0
+}
+
+func (x *Condition) GetOnlyAdds() bool {
+	if x != nil {
+		return x.OnlyAdds
+	}
+	return false
 }
 
 type FindObjectRequest struct {
@@ -2543,7 +2551,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\fR\brulesSum\"7\n" +
 	"\vObjectXattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xc5\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xe2\x01\n" +
 	"\tCondition\x12\x14\n" +
 	"\x05match\x18\x01 \x01(\fR\x05match\x12\x1d\n" +
 	"\n" +
@@ -2552,7 +2560,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01\x12\x10\n" +
 	"\x03ino\x18\x05 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x12\n" +
-	"\x04rank\x18\a \x01(\rR\x04rankB\a\n" +
+	"\x04rank\x18\a \x01(\rR\x04rank\x12\x1b\n" +
+	"\tonly_adds\x18\b \x01(\bR\bonlyAddsB\a\n" +
 	"\x05_sizeB\b\n" +
 	"\x06_mtime\"\xa9\x02\n" +
 	"\x11FindObjectRequest\x12\x18\n" +

@@ -92,8 +92,13 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
 		t.Xattrs, err = r.copiedXattrs(from, &in)
-		if err == nil && (in.ChecksumAlgorithm != "" || t.Size == 0 && digest.ETag == "") {
-			digest, err = r.digestOf(from.Object, 0, t.Size, in.ChecksumAlgorithm)
+		// The copy of an upload in parts is one piece, with its MD5. AWS makes no larger copy than putMax.
+		joins := (!same || from.Version != 0) && from.Xattr(partsXattr) != "" && strings.Contains(digest.ETag, "-") && t.Size <= putMax
+		if joins {
+			t.Xattrs = withXattr(withXattr(t.Xattrs, partsXattr, ""), sumsXattr, "")
+		}
+		if err == nil && (joins || in.ChecksumAlgorithm != "" || t.Size == 0 && digest.ETag == "") {
+			digest, err = r.digestOf(from.Object, 0, t.Size, cmp.Or(in.ChecksumAlgorithm, parseChecksum(digest.Checksum).algorithm))
 		}
 		if err != nil {
 			return err

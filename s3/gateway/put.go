@@ -63,7 +63,7 @@ func (r *request) receive(b objects.Bucket, t *objects.Target, body io.Reader, e
 func (r *request) condition() object.Condition {
 	c := object.Condition{Match: unquoted(r.header("If-Match")), NoneMatch: unquoted(r.header("If-None-Match"))}
 	if r.limits != nil && r.limits.DeniesByName(r.question(r.bucket, &wish{action: policy.Replace, key: r.key})) {
-		c.NoneMatch = object.Any
+		c.NoneMatch, c.OnlyAdds = object.Any, true
 	}
 	return c
 }

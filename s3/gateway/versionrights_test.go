@@ -10,6 +10,7 @@ import (
 
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -80,6 +81,20 @@ func TestRulesDeleteNoMoreThanTheirKey(t *testing.T) {
 	c := s.key(&metapb.AccessKey{Id: "some", Policy: []byte(`{"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": ["arn:aws:s3:::box", "arn:aws:s3:::box/own/*"]}]}`)}, 0, ".")
 	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
 	must(t, c.Put("box?lifecycle", rulesOf("<Prefix>own/</Prefix>"+afterOneDay)))
+	c = s.key(&metapb.AccessKey{Id: "most", Policy: []byte(`{"Statement": {"Effect": "Allow", "Action": "s3:*", "NotResource": "arn:aws:s3:::box/kept/*"}}`)}, 0, ".")
+	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
+}
+
+func TestVersionsLeadAroundNoPolicy(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	allowing := func(id, actions string) *metapb.AccessKey {
+		return &metapb.AccessKey{Id: id, Policy: []byte(`{"Statement": {"Effect": "Allow", "Resource": "*", ` + actions + `}}`)}
+	}
+	lists, most := s.key(allowing("lists", `"Action": "s3:ListBucket"`), 0, "."), s.key(allowing("most", `"NotAction": "s3:GetBucketObjectLockConfiguration"`), 0, ".")
+	refused(t, errOf(most.Get("box?object-lock&versionId=1")), "AccessDenied")
+	must(t, errOf(lists.Get("box?versions")), s.root.Put("box?policy", []byte(`{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::box"}}`)))
+	refused(t, errOf(most.Get("box?versions")), "AccessDenied")
 }
 
 func TestRulesReachHiddenVersionsUntilTheyAreRemoved(t *testing.T) {
@@ -101,7 +116,7 @@ func TestSuspensionLetsNobodyElseDestroyAVersion(t *testing.T) {
 	s := newSite(t, Config{})
 	must(t, s.tree.Chmod("box", 0o777), s.root.Put("box/a", []byte("a")), s.root.Put("box/b", []byte("b")), s.root.Put("box?versioning", versioningOf("Enabled")))
 	must(t, remove(s.root, "box/a"), remove(s.root, "box/b"), s.root.Put("box?versioning", versioningOf("Suspended")))
-	must(t, s.root.Put("box/a", []byte("added"), "If-None-Match", "*"), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".").Put("box/b", []byte("eve")))
+	must(t, s.key(&metapb.AccessKey{Id: "adds", Policy: policy.Builtin("addonly")}, 0, ".").Put("box/a", []byte("added")), s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".").Put("box/b", []byte("eve")))
 	s.history("", "added - a eve - b")
 	s.check()
 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"crypto/md5"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -188,13 +189,13 @@ func TestMountsKeepVersions(t *testing.T) {
 	must(t, s.tree.MkdirAll("box/d/e", 0o755), s.root.Put("box/d/e/k", []byte("one")), s.root.Put("box?versioning", versioningOf("Enabled")))
 	must(t, s.edit("box/d/e/k", "O"))
 	edited := versionFrom(t, s.root, http.MethodHead, "box/d/e/k", "")
-	must(t, s.edit("box/d/e/k", "ON"))
-	refused(t, errOf(s.root.Get("box/d/e/k?versionId="+edited)), "NoSuchVersion")
+	must(t, s.edit("box/d/e/k", "--"), s.edit("box/d/e/k", "ON"))
+	has(t, s.root, "box/d/e/k?versionId="+edited, []byte("One"))
 	must(t, write("box/d/e/k", "two"), write("box/d/tmp", "three"), s.tree.Rename("box/d/tmp", "box/d/e/k"))
 	open, err := s.tree.OpenFile("box/d/e/k", os.O_WRONLY, 0)
 	must(t, err, s.tree.Remove("box/d/e/k"))
 	must(t, errOf(open.Write([]byte("late"))), open.Sync(), open.Close())
-	s.history("d/e/k", "- three two ONe one")
+	s.history("d/e/k", "- three two ONe One one")
 
 	refused(t, s.tree.Rename("box/d", "box/moved"), "cross-device")
 	must(t, s.tree.Remove("box/d/e"), s.tree.Remove("box/d"))
@@ -368,4 +369,34 @@ func TestPurgeFailsUntilTheVersionsAreGone(t *testing.T) {
 	entry, err := s.store.Named(t.Context(), "box")
 	must(t, err, s.store.PutBucket(t.Context(), &metapb.PutBucketRequest{Bucket: entry, Remove: true}), s.tree.Mkdir("top", 0o755), s.tree.Rename("box", "top/box"))
 	refused(t, purge("top"), "keeps versions")
+}
+
+func TestFilesOfMountsKeepTheirVersions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	write := func(name, text string) error { return s.tree.WriteFile(name, []byte(text), 0o644) }
+	must(t, write("box/early", "1"), s.root.Put("box?versioning", versioningOf("Enabled")), s.edit("box/early", "2"))
+	s.history("early", "2 1")
+	has(t, s.root, "box/early?versionId=null", []byte("1"))
+
+	unsent, err := s.tree.OpenFile("box/quick", os.O_WRONLY|os.O_CREATE, 0o644)
+	must(t, err, errOf(unsent.Write([]byte("1"))), write("box/quick", "2"), write("box/quick", "3"), unsent.Close())
+	versionsIn(t, s.root, "")
+	must(t, s.tree.Rename("box/quick", "out"))
+	s.history("quick", "- 3 2 1")
+	if s.attr("out").Flags&dfs.FlagVersioned != 0 {
+		t.Error("a truncation outside of the bucket would wait")
+	}
+
+	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box").Ino), 10_000)
+	must(t, write("box/large", strings.Repeat("x", 6000)), errOf(s.root.Get("box/large")), s.edit("box/large", "y"))
+	shows(t, s.root, "box?versions&prefix=large", "Size", "6000")
+	s.check()
+}
+
+func TestCopyOfPartsHasAPlainETag(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, complete(s.root, "k", begin(t, s.root, "k"), "part"), s.root.Put("box/copy", nil, "X-Amz-Copy-Source", "box/k"))
+	must(t, s.root.Put("box/copy", nil, "If-Match", fmt.Sprintf("%x", md5.Sum([]byte("part")))))
 }

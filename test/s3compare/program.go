@@ -99,9 +99,6 @@ func (r *run) write(bucket kind, k, source *key) string {
 	switch r.IntN(7) {
 	case 0:
 		from := strings.TrimRight(r.version(source), "?&")
-		if strings.Contains(r.do("HEAD", from, ""), `-1"`) { // dfs keeps the ETag of parts
-			return ""
-		}
 		if k == source && strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // MinIO would change the version in place
 			return ""
 		}
@@ -115,9 +112,7 @@ func (r *run) write(bucket kind, k, source *key) string {
 		r.do(r.oneOf("GET", "GET", "DELETE"), upload, "")
 		return r.do("POST", upload, tag("CompleteMultipartUpload", tag("Part", tag("PartNumber", "1"), tag("ETag", etagOf(r.oneOf(text, text, "wrong"))))))
 	case 2:
-		if !strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // dfs would keep an old version null
-			headers = append(headers, "If-None-Match", "*")
-		}
+		headers = append(headers, "If-None-Match", "*")
 	case 3:
 		if r.exists(k) {
 			headers = append(headers, "If-Match", etagOf(k.text))

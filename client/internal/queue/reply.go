@@ -106,7 +106,7 @@ func (c *Change) expected(got dfs.Attr) bool {
 	if want.IsFile() && (want.XattrBytes > 0 || want.Flags&dfs.FlagObject != 0) {
 		want.XattrBytes = got.XattrBytes
 	}
-	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside | dfs.FlagForeign) // only the leader knows these
+	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside | dfs.FlagForeign | dfs.FlagVersioned) // only the leader knows these
 	if s := c.Mutation.GetSetAttr(); s == nil || s.Atime == nil && !s.AtimeNow {
 		want.Atime = got.Atime
 	} else {

@@ -53,14 +53,14 @@ func (k *Link) AwaitRoom(ctx context.Context) bool {
 	return wait.For(ctx, roomPause)
 }
 
-// WhileRoomComes repeats a wait that fails with ENOSPC, for as long as AwaitRoom allows.
-func (k *Link) WhileRoomComes(ctx context.Context, try func() error) error {
+// WhileRoomComes repeats a wait that fails with ENOSPC, for as long as Link.AwaitRoom allows.
+func WhileRoomComes(ctx context.Context, awaitRoom func(context.Context) bool, try func() error) error {
 	for full := false; ; full = true {
 		err := try()
 		if full && errors.Is(err, context.DeadlineExceeded) {
 			return dfs.ENOSPC
 		}
-		if !errors.Is(err, dfs.ENOSPC) || !k.AwaitRoom(ctx) {
+		if !errors.Is(err, dfs.ENOSPC) || !awaitRoom(ctx) {
 			return err
 		}
 	}

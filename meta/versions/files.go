@@ -1,0 +1,73 @@
+package versions
+
+import (
+	"dfs"
+	"dfs/meta/row"
+	"dfs/object"
+)
+
+// Enter gives an inode the mark of the folder in which it has got a name. The flags are for the reply.
+func Enter(in, dir *row.Inode) {
+	switch m, bucket := &in.S3.Versions, dir.S3.Versions.Bucket; {
+	case in.IsFile() && bucket != 0:
+		in.S3.Versioned, in.Flags = true, in.Flags|dfs.FlagVersioned
+	case in.IsFile() && in.Nlink == 1:
+		in.S3.Versioned, in.Flags = false, in.Flags&^dfs.FlagVersioned
+	case in.IsDir() && m.Bucket != in.Ino && !in.S3.Uploads:
+		if m.Bucket = bucket; bucket != 0 {
+			in.Flags |= dfs.FlagAside
+		}
+	}
+}
+
+// Adopt marks a file that is there when versioning begins. It becomes the version null, whoever has written it.
+func Adopt(in *row.Inode) {
+	if !in.S3.Versioned && in.S3.Versions.ID == 0 {
+		in.S3.Versions.ID = object.NullVersion
+	}
+	in.S3.Versioned = true
+}
+
+// IsLoose reports whether the id of a file would be lost with its next change.
+func IsLoose(rule *row.VersionRule, in *row.Inode) bool {
+	return rule != nil && in != nil && in.IsFile() && in.Nlink > 0 && !IsSettled(in) && (rule.Status == object.Enabled || in.Ctime.Compare(rule.Last) < 0)
+}
+
+// Settle fixes the ids of those files that are loose. Mounts and snapshots see no change.
+func Settle(rule *row.VersionRule, files []dfs.Ino, read func(dfs.Ino) (*row.Inode, error)) error {
+	for _, ino := range files {
+		if in, err := read(ino); err != nil {
+			return err
+		} else if IsLoose(rule, in) {
+			in.S3.Versions.ID, in.Dirty, in.InPlace = IDOf(rule, in), true, true
+		}
+	}
+	return nil
+}
+
+// IsKept reports whether an earlier state of a file is an old version of its key.
+func IsKept(r Reader, was *row.Inode) (bool, error) {
+	list, err := Of(r, was)
+	if len(list) == 0 {
+		return false, err
+	}
+	o, err := list[0].Find(IDOf(list[0].VersionRule, was))
+	return o != nil, err
+}
+
+// restSeconds is how long a file must be unchanged to count as finished.
+const restSeconds = 3600
+
+// Spoils reports whether a change from an offset on destroys bytes of a finished file.
+func Spoils(in *row.Inode, from uint64, now dfs.Time) bool {
+	return in.S3.Versioned && from < in.Size && now.Sec-in.Ctime.Sec >= restSeconds
+}
+
+// FirstByte returns the lowest offset of some extents; dfs.FileMax if there are none.
+func FirstByte(list []dfs.Extent) uint64 {
+	first := uint64(dfs.FileMax)
+	for i := range list {
+		first = min(first, list[i].Off)
+	}
+	return first
+}
