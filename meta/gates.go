@@ -154,11 +154,10 @@ func (g *gates) barPath() (bool, error) {
 // withhold takes bits from the mode of an inode of a snapshot, for callers that check permissions by the mode alone. So
 // chmod closes the old versions of a folder too, and an old program with a known fault does not run as root.
 func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
-	if a.KillSuid(); in.IsDir() {
-		g, err := v.gatesOf(in)
-		if err != nil {
-			return err
-		}
+	if a.KillSuid(); in.IsDir() && v.Ungated {
+		a.Mode, a.Flags = a.Mode&^0o777, a.Flags|dfs.FlagGuarded
+	} else if in.IsDir() {
+		g, gatesErr := v.gatesOf(in)
 		barred, err := g.barPath()
 		guarded := barred
 		for _, f := range g.later {
@@ -166,7 +165,7 @@ func (v View) withhold(in *row.Inode, a *dfs.Attr) error {
 			closed, closedErr := g.then.Closes(f)
 			a.Mode, guarded, err = a.Mode&^lost, guarded || closed, cmp.Or(err, lostErr, closedErr)
 		}
-		if err != nil {
+		if err = cmp.Or(gatesErr, err); err != nil {
 			return err
 		}
 		if barred {

@@ -23,6 +23,7 @@ type View struct {
 	SnapshotNumber uint64 // number of the snapshot that r shows; 0: the present
 	Scope          *scope // of that snapshot; nil: it has everything
 	today          *View  // the present, if it has a say in permissions: see gates
+	Ungated        bool   // withhold takes all rights from a folder, and reads none above it
 }
 
 // NewView returns a view of r.

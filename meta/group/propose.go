@@ -62,8 +62,11 @@ func (g *Group) Failure(err error) error {
 
 // Read does a linearizable read. The caller of a request sees its area only.
 func (g *Group) Read(ctx context.Context, fn func(meta.View) error) error {
-	if area := rpc.Identity(ctx).Area; area != 0 {
-		return g.Failure(g.node.Read(ctx, func(v meta.View) error { return fn(v.Within(area)) }))
+	if area, ungated := rpc.Identity(ctx).Area, rpc.IsUngated(ctx); area != 0 || ungated {
+		return g.Failure(g.node.Read(ctx, func(v meta.View) error {
+			v.Ungated = ungated
+			return fn(v.Within(area))
+		}))
 	}
 	return g.Failure(g.node.Read(ctx, fn))
 }
