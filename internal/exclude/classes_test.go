@@ -12,3 +12,11 @@ func TestClassesMeanWhatTheyDoInAShell(t *testing.T) {
 		t.Error("a named class was taken")
 	}
 }
+
+func TestFormsThatRsyncReadsOtherwiseAreRefused(t *testing.T) {
+	for pattern, taken := range map[string]bool{"cache/": false, "a/b": false, "/cache/": true, "./a/b": true} {
+		if _, err := Parse([]string{pattern}); taken != (err == nil) {
+			t.Errorf("%s: %v", pattern, err)
+		}
+	}
+}

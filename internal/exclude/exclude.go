@@ -19,8 +19,10 @@ const (
 // Parse returns patterns as people write them in their one form.
 func Parse(texts []string) (patterns [][]byte, err error) {
 	for _, text := range texts {
-		if text = strings.TrimRight(text, "/"); strings.Contains(text, "/") {
+		if path.IsAbs(text) || strings.HasPrefix(text, "./") {
 			text = path.Clean("/" + text)
+		} else if strings.Contains(text, "/") { // for rsync, a/ is only a folder, and a/b is at any depth
+			return nil, fmt.Errorf("cannot exclude %q: write %q for one path from the top, or %q for all files and folders of that name", text, path.Clean("/"+text), path.Base(text))
 		} else if text, err = withGoClasses(text); err != nil {
 			return nil, err
 		}

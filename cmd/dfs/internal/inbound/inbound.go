@@ -122,6 +122,9 @@ func (o *options) read(source, target string) error {
 	if o.job.Exclude, err = exclude.Parse(o.exclude); err != nil {
 		return cli.Usagef("%w", err)
 	}
+	if err := cmp.Or(refuseFullPaths(o.job.Exclude, source), refuseFullPaths(o.job.Exclude, target)); err != nil {
+		return err
+	}
 	if o.manifest == "" {
 		cache, _ := os.UserCacheDir() // a service has no home
 		o.manifest = filepath.Join(cmp.Or(cache, "/var/cache"), "dfs", "manifest")
@@ -135,5 +138,17 @@ func (o *options) read(source, target string) error {
 		source, err = filepath.Abs(source)
 	}
 	o.job.Source, o.job.Rate, o.job.Manifest, o.job.Timeout = []byte(source), *rate, []byte(o.manifest), o.Timeout
+	return err
+}
+
+// refuseFullPaths fails for a pattern that names a file by its path on this machine. It would match nothing, and protect nothing from --delete.
+func refuseFullPaths(patterns [][]byte, top string) error {
+	exists := func(name string) bool { _, err := os.Lstat(name); return err == nil }
+	top, err := filepath.Abs(top)
+	for _, p := range patterns {
+		if below, is := strings.CutPrefix(string(p), top+"/"); is && err == nil && exists(string(p)) && !exists(top+string(p)) {
+			return cli.Usagef("cannot exclude %q: a path begins at the top of the copy, so write %q", p, "/"+below)
+		}
+	}
 	return err
 }

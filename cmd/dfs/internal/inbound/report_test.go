@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/transfer"
 )
 
@@ -14,5 +15,14 @@ func TestTimeLeftNeedsTheWholeTotal(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 		p.Counted = true
+	}
+}
+
+func TestExcludeByAFullPathIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	for pattern, taken := range map[string]bool{dir: false, "/cache": true} {
+		if err := (&options{Env: &command.Env{}, rate: "none", exclude: []string{pattern}}).read("/source", dir+"/.."); taken != (err == nil) {
+			t.Errorf("%s: %v", pattern, err)
+		}
 	}
 }
