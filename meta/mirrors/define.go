@@ -148,6 +148,7 @@ func (all copies) beginMirror(mirror *mirrorpb.Copy, rejoin bool) {
 	for id, c := range all {
 		if c.Folder == mirror.Folder {
 			if c.Fence = mirrorpb.Copy_OPEN; c.Kind == mirrorpb.Copy_PROMOTED {
+				mirror.State.Spared = c.State.Spared
 				delete(all, id)
 			}
 		}
@@ -292,7 +293,7 @@ func (l *Leader) remove(ctx context.Context, id uint64, force bool) error {
 	})
 	if err == nil && c.Kind == mirrorpb.Copy_MIRROR {
 		if err = l.endWorker(ctx, c); err == nil && areaAt(c.Folder) != 0 {
-			_, scheduleErr := l.cfg.History.FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: c.Folder, Inherit: true})
+			scheduleErr := l.resumeSchedule(ctx, c.Folder)
 			if _, gone := l.folder(ctx, c.Folder); gone == nil {
 				err = duty.RefusedFor(scheduleErr)
 			}

@@ -31,12 +31,12 @@ func (l *Leader) isLate(c *mirrorpb.Copy) bool {
 	switch s := c.State; {
 	case c.Kind == mirrorpb.Copy_PROMOTED, c.Kind == mirrorpb.Copy_SOURCE && c.Fence == mirrorpb.Copy_CLOSED && s.Base.GetNumber() > c.FencedAfter:
 		return false
-	case s.Failures >= failuresLate, l.restoredSince(c):
+	case s.Failures >= failuresLate, l.restoredSince(c), s.Base.GetLate():
 		return true
 	case s.FreshNanos == 0:
 		return !l.works(c) && l.age(max(c.AddedNanos, c.HeldNanos)) > lateMin
 	}
-	return l.age(c.State.FreshNanos) > lateAfter(c)
+	return l.age(c.State.BeganNanos()) > lateAfter(c)
 }
 
 // restoredSince reports whether a source has had no round since a restore of the metadata, which may have undone a demotion.
@@ -93,6 +93,8 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 		return message + ": no dfs-mirror runs", "start it, or run 'dfs setup mirror'"
 	case c.State.Error != "":
 		return message + ", and its last round has failed", fmt.Sprintf("'dfs %s list' says why", c.Noun())
+	case c.State.Base.GetLate():
+		return message + ": its source is a mirror that is late", "run 'dfs mirror list' there"
 	}
 	return message, fmt.Sprintf("'dfs %s list' shows how far its round is", c.Noun())
 }

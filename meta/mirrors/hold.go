@@ -146,13 +146,13 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
 	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
 	out.Created = snapshotOf(c, made)
-	return out, cmp.Or(err, l.refuseTorn(ctx, c, f, made.Number))
+	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out.Created))
 }
 
-// refuseTorn fails if a snapshot for a copy may have half a round of a mirror.
-func (l *Leader) refuseTorn(ctx context.Context, c *mirrorpb.Copy, f folder, snapshot uint64) error {
+// judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. Within a mirror, it is only as fresh as that.
+func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s *mirrorpb.Snapshot) error {
 	for _, m := range l.all() {
-		if m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id || !m.State.Torn && m.State.Snapshot < snapshot {
+		if m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id {
 			continue
 		}
 		at, _ := l.folder(ctx, m.Folder)
@@ -161,8 +161,15 @@ func (l *Leader) refuseTorn(ctx context.Context, c *mirrorpb.Copy, f folder, sna
 		for p := path.Join("/", below); inside && p != "/"; p = path.Dir(p) {
 			inside = !exclude.Matches(c.Plan.Exclude, p)
 		}
-		if inside || contains(at.path, f.path) {
+		switch around := contains(at.path, f.path); {
+		case (inside || around) && (m.State.Torn || m.State.Snapshot >= s.Number):
 			return refusef("the mirror %q is in the middle of a round: wait for its end, or --exclude it", at.path)
+		case !around || m.State.Rejoining: // which still has its own files
+		case m.State.FreshNanos == 0:
+			return refusef("the mirror %q has no whole copy of its source yet", at.path)
+		default:
+			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, 0), l.isLate(m)
+			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
 		}
 	}
 	return nil

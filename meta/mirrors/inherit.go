@@ -48,6 +48,9 @@ func (l *Leader) inherit(ctx context.Context, req *mirrorpb.InheritRequest) (*mi
 		trash, schedule, err = rulesAt(v, dfs.Ino(req.Folder))
 		return err
 	})
+	if err == nil && req.Subvolume && dfs.Ino(req.Folder) != dfs.RootIno {
+		err = l.cfg.History.MakeArea(ctx, dfs.Ino(req.Folder))
+	}
 	if more := (meta.TrashRule{Keep: max(trash.Keep, req.Trash.GetKeepSeconds()), All: trash.All || req.Trash.GetAll()}); err == nil && more != trash {
 		_, err = l.cfg.History.SetTrash(ctx, &adminpb.SetTrashRequest{Ino: req.Folder, Rule: &adminpb.TrashRule{KeepSeconds: more.Keep, All: more.All}})
 		l.term.Audit(ctx, err, "trash of inode %d: %d s", req.Folder, more.Keep)
@@ -62,6 +65,30 @@ func (l *Leader) inherit(ctx context.Context, req *mirrorpb.InheritRequest) (*mi
 		}
 	}
 	return &mirrorpb.InheritReply{}, err
+}
+
+// resumeSchedule ends the pause of a mirror's schedule. The snapshots of a former source keep their times.
+func (l *Leader) resumeSchedule(ctx context.Context, folder uint64) error {
+	var own, above meta.AreaSchedule
+	scheduled, err := l.snapshotsBy(ctx, "", folder)
+	if err == nil && len(scheduled) > 0 {
+		err = l.group.ReadLong(ctx, func(v meta.View) (err error) {
+			area, areaErr := v.AreaAbove(dfs.Ino(folder))
+			if own, err = history.ScheduleIn(v, l.group.Map(), dfs.Ino(folder)); err == nil {
+				above, err = history.ScheduleIn(v, l.group.Map(), area)
+			}
+			return cmp.Or(err, areaErr)
+		})
+	}
+	switch {
+	case err != nil:
+	case own.All > above.All || own.Hourly > above.Hourly || own.Daily > above.Daily:
+		own.Every = cmp.Or(own.Every, max(above.Every, time.Minute, (own.All/300).Round(time.Minute))) // a folder has room for so many
+		err = l.setSchedule(ctx, folder, own.Schedule)
+	default:
+		_, err = l.cfg.History.FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Inherit: true})
+	}
+	return err
 }
 
 func (l *Leader) setSchedule(ctx context.Context, folder uint64, s meta.Schedule) (err error) {

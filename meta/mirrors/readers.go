@@ -3,7 +3,9 @@ package mirrors
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
+	"time"
 
 	"dfs"
 	"dfs/internal/access"
@@ -12,6 +14,7 @@ import (
 	"dfs/meta/delta"
 	"dfs/meta/history"
 	"dfs/meta/row"
+	"dfs/object"
 	"dfs/proto/mirrorpb"
 )
 
@@ -39,6 +42,7 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
 		out = &mirrorpb.GrantsReply{}
 		paths := delta.Paths(v, dfs.Ino(req.Top), ctx.Err)
+		top, topErr := delta.Paths(v, dfs.RootIno, ctx.Err)(dfs.Ino(req.Top))
 		add := func(folder dfs.Ino, isArea bool) error {
 			p, err := paths(folder)
 			counts := len(p) > 1
@@ -50,11 +54,15 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 			}
 			return err
 		}
-		return cmp.Or(v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
+		return cmp.Or(topErr, v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
 			return true, add(dfs.Ino(row.Number(k, 0)), true)
 		}), history.EachS3Root(v, func(r history.S3Root) error {
 			at, err := v.Walk(dfs.RootIno, r.Path)
 			if err != nil || !at.IsDir() || at.Ino.IsHidden() {
+				if below, inside := object.Below(top, r.Path); inside && r.Made >= req.SinceNanos/int64(time.Second) {
+					out.Example = []byte(path.Join("/", below))
+					out.Vacant = append(out.Vacant, out.Example)
+				}
 				return meta.FailureOf(err)
 			}
 			return add(at.Ino, false)
@@ -74,7 +82,7 @@ func (l *Leader) refuseTenants(ctx context.Context, c *mirrorpb.Copy, req *mirro
 		return nil
 	}
 	grants, err := l.grants(ctx, &mirrorpb.GrantsRequest{Top: c.Folder})
-	if len(grants.GetFolders()) > 0 {
+	if len(grants.GetExample()) > 0 {
 		return refusef("the mounts, S3 keys or bucket of %.200q would get whatever had that path then: remove them, or promote without --at and use 'dfs snapshot restore'", grants.Example)
 	}
 	return err

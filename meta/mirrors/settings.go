@@ -78,13 +78,11 @@ func settingsOf(v meta.View, top dfs.Ino, at string, mirrors []*mirrorpb.Copy, s
 			out.Aging = append(out.Aging, &mirrorpb.Settings_Aging{Path: p, AfterSeconds: int64(r.After.Seconds()), Policy: policy})
 		}
 	}
-	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
+	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addSubvolumes(v, paths, out), addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
 	for _, m := range mirrors {
-		if p := pathOf(dfs.Ino(m.Folder)); len(p) > 0 && err == nil {
-			err = addMirrored(v, m.Id, string(p), out)
-		}
+		err = cmp.Or(err, addMirrored(v, m, at, out, stop))
 	}
 	if err != nil {
 		return nil, err
@@ -92,46 +90,24 @@ func settingsOf(v meta.View, top dfs.Ino, at string, mirrors []*mirrorpb.Copy, s
 	return proto.Marshal(out)
 }
 
-// addMirrored adds what a promotion would set for a mirror in the tree, in place of the schedule that only keeps snapshots out of it.
-func addMirrored(v meta.View, id uint64, at string, out *mirrorpb.Settings) error {
-	s := &mirrorpb.Settings{}
-	stored, err := storedSettings(v, id)
-	err = cmp.Or(err, proto.Unmarshal(stored, s))
-	out.Schedules = slices.DeleteFunc(out.Schedules, func(x *mirrorpb.Settings_Schedule) bool { return string(x.Path) == at })
-	if at != "/" && s.TrashAbove != nil {
-		s.Trash, s.TrashAbove = append(s.Trash, s.TrashAbove), nil
+// addSubvolumes follows the quotas, which make subvolumes anyway.
+func addSubvolumes(v meta.View, paths func(dfs.Ino) (string, error), out *mirrorpb.Settings) error {
+	known := map[string]bool{"": true, "/": true}
+	for _, q := range out.Quotas {
+		known[string(q.Path)] = true
 	}
-	if at != "/" && s.ScheduleAbove != nil {
-		s.Schedules, s.ScheduleAbove = append(s.Schedules, s.ScheduleAbove), nil
-	}
-	below := func(p []byte) []byte { return []byte(path.Join(at, path.Clean("/"+string(p)))) }
-	for _, x := range s.Quotas {
-		x.Path = below(x.Path)
-	}
-	for _, x := range s.Trash {
-		x.Path = below(x.Path)
-	}
-	for _, x := range s.Schedules {
-		x.Path = below(x.Path)
-	}
-	for _, x := range s.HistoryLimits {
-		x.Path = below(x.Path)
-	}
-	for _, x := range s.Aging {
-		x.Path = below(x.Path)
-	}
-	for i, p := range s.Versioned {
-		s.Versioned[i] = below(p)
-	}
-	for _, x := range s.Buckets {
-		if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil && b.Owner != nil { // else a restore refuses it
-			x.Path, b.Owner.Path = below(x.Path), below(b.Owner.Path)
-			x.Bucket, _ = proto.MarshalOptions{Deterministic: true}.Marshal(b) // it was just decoded
+	return v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, _ []byte) (bool, error) {
+		folder := dfs.Ino(row.Number(k, 0))
+		is, _, err := v.Area(folder)
+		if !is {
+			return true, err
 		}
-	}
-	s.Classes = nil // its folders have those of this cluster
-	proto.Merge(out, s)
-	return err
+		p, err := paths(folder)
+		if !known[p] {
+			out.Subvolumes = append(out.Subvolumes, []byte(p))
+		}
+		return true, err
+	})
 }
 
 func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {

@@ -508,6 +508,7 @@ func TestMirrorGetsItsBordersAndABlockedBucketOnlyByAPromotion(t *testing.T) {
 		if a := must(target.fs.Stat(ctx, "/top/d")); a.Area != a.Ino {
 			t.Error("the source's border has not arrived")
 		}
+		time.Sleep(1234 * time.Millisecond) // Inspect fails beside a change, such as the end of the worker's session
 		must(target.c.Master("master-1").Inspect(func(v meta.View) error {
 			if stored := string(must(v.Entries(meta.BucketTable, 0, 1))[0].Value); !strings.Contains(stored, "RestrictPublicBuckets") {
 				t.Errorf("today's policy may open earlier files: %q", stored)

@@ -60,16 +60,15 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 			return err
 		}
 	}
-	if dfs.Ino(c.Folder) != dfs.RootIno {
-		if _, err := callAdmin(ctx, w.home, adminpb.AdminClient.FolderSchedule, &adminpb.FolderScheduleRequest{Folder: c.Folder, Inherit: true}); err != nil {
-			return err
-		}
+	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Look: true, Settings: true})
+	if err != nil {
+		return err
 	}
 	if c.PromoteTo != 0 {
 		encoded, _ = settings.Disarm(encoded)
 	}
 	w.copying.Store(newMeter("setting quotas"))
-	refused, err := settings.Apply(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), encoded)
+	refused, err := settings.Replace(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings, encoded)
 	if err != nil {
 		return err
 	}
@@ -78,6 +77,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	for _, err := range refused {
 		w.logger.Warn("a setting of the source is not set", "err", err)
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
+	}
+	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
+		s.Note = strings.TrimSuffix(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q; %s", lacks, s.Note), "; ")
 	}
 	if why := w.incomplete(); why != "" {
 		if s.Note = strings.TrimSuffix(why+"; "+s.Note, "; "); s.Base != nil {

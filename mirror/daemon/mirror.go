@@ -91,7 +91,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 				return err
 			}
 		}
-		s.Round, s.Torn = &mirrorpb.Round{To: r.to, BeganNanos: r.began, Of: identity}, true
+		s.Round, s.Torn = &mirrorpb.Round{To: r.to, BeganNanos: r.began, Of: identity, Settings: hash(string(r.Settings))}, true
 	}
 	o := folder.Options{Resume: folder.Position{Records: int64(s.Round.Records), Offset: s.Round.Off}, Checkpoint: func(at folder.Position) error {
 		if half := s.Round; half.Records != uint64(at.Records) || half.Off != at.Offset {
@@ -110,7 +110,12 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		s.Round.Tries, s.Failures = triesMax, failures // its progress is undone, and only a newer snapshot may fit
 		err = fmt.Errorf("%w: the source does not fit a quota of 'dfs quota list' here", err)
 	} else if errors.Is(err, dfs.EXDEV) {
-		err = fmt.Errorf("%w: a subvolume within the mirror is in the way: remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
+		if d.Based() { // the round that follows goes by names, and would remove the subvolumes that this one has parked
+			if err := w.rollBack(ctx, proto.CloneOf(s)); err != nil && !errors.Is(err, snapshot.ErrLacks) {
+				return err
+			}
+		}
+		err = fmt.Errorf("%w: a subvolume within the mirror is in the way: replace that hard link at the source by a copy, or remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
 	}
 	if r.grown = done.Written.Bytes - r.lost; err == nil && interrupted && exists {
 		err = w.recount(ctx, r)
@@ -121,10 +126,10 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 // spareTenants stops a round without a base if somebody is limited to a folder in the mirror. That name may be another tenant's by now.
 func (w *worker) spareTenants(ctx context.Context, r *round) error {
 	grants, err := call(ctx, w.home, mirrorpb.MirrorsClient.Grants, &mirrorpb.GrantsRequest{Top: w.copy.Folder})
-	if len(grants.GetFolders()) == 0 {
+	if len(grants.GetExample()) == 0 {
 		return err
 	}
-	return r.ask(mirrorpb.State_TENANTS, "this round cannot follow moves, so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders), grants.Example)
+	return r.ask(mirrorpb.State_TENANTS, "this round cannot follow moves, so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders)+len(grants.Vacant), grants.Example)
 }
 
 // recount finds what a round has replaced that took several tries. The last try has seen only a part, and has replaced bytes of the others.
@@ -149,7 +154,7 @@ func (w *worker) recount(ctx context.Context, r *round) error {
 
 // apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.
 func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base uint64, step string, o folder.Options) (done folder.Stats, err error) {
-	if o.Policies, o.Delete, o.Compare = true, true, true; d.Based() {
+	if o.Policies, o.Delete, o.Compare, o.HidePast = true, true, true, true; d.Based() {
 		if o.Base, err = w.home.topIn(ctx, w.copy.Folder, base); err != nil {
 			return done, err
 		}

@@ -192,10 +192,13 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	if half := s.Round; half != nil && half.Tries < triesMax && slices.Contains(r.Kept, half.To.Number) {
 		half.Tries++
 		r.resumed, r.to, r.began = true, half.To, half.BeganNanos
+		if w.disarmed = !half.To.Final && !bytes.Equal(half.Settings, hash(string(r.Settings))); w.disarmed { // they are for newer files than this round brings
+			r.Settings, _ = settings.Disarm(r.Settings)
+		}
 		return nil
 	}
 	req := w.holding(0)
-	req.Create, r.began, s.Round = nonce(), w.now(), nil
+	req.Create, r.began, s.Round, w.disarmed = nonce(), w.now(), nil, false
 	made, err := call(ctx, w.source, mirrorpb.MirrorsClient.Hold, req)
 	if r.to = made.GetCreated(); err == nil && (r.to == nil || !proto.Equal(made.Origin, r.Origin)) {
 		err = errors.New("the source has changed while the round began")
@@ -266,7 +269,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 			}
 		}
 	}
-	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began, r.backup, w.excluded(), hash(string(r.Settings))
+	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
 	s.Versioned = len(settings.LostVersions(r.Settings, "/")) > 0
 	if s.Size = max(s.Size+r.grown, 0); r.from == 0 {

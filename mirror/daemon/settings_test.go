@@ -28,6 +28,7 @@ func TestPromotionKeepsAsMuchHistoryAsTheSourceInherited(t *testing.T) {
 		}
 		target.now(id)
 		target.promote(id)
+		time.Sleep(1234 * time.Millisecond) // Inspect fails beside a change, such as the end of the worker's session
 		must(target.c.Master("master-1").Inspect(func(v meta.View) error {
 			if got := fmt.Sprint(must(v.TrashRuleOf(dfs.Ino(target.top))), must(v.ScheduleIn(dfs.Ino(target.top))).Schedule); got != "{777 true} {7h0m0s 24h0m0s 168h0m0s 2000h0m0s}" {
 				t.Errorf("the rules are %s", got)

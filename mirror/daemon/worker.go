@@ -46,8 +46,9 @@ type worker struct {
 	secrets *mirrorpb.Secrets
 	repo    *restic.Repo
 
-	state  *mirrorpb.State
-	serial uint64
+	state    *mirrorpb.State
+	serial   uint64
+	disarmed bool // the last round has not stored the settings as they are
 
 	limiter           pace.Limiter
 	copying, checking atomic.Pointer[meter]
@@ -149,10 +150,10 @@ func (w *worker) work(ctx context.Context) {
 
 func (w *worker) untilDue(orders *mirrorpb.Orders) time.Duration {
 	s, every := w.state, time.Duration(w.copy.Plan.EveryNanos)
-	since := s.FreshNanos
+	since := s.BeganNanos()
 	if s.Failures > 0 {
 		since, every = s.TriedNanos, min(every, failurePause<<min(s.Failures-1, 8), pauseMax)
-	} else if s.Round != nil || s.Torn || s.Doubted {
+	} else if s.Round != nil || s.Torn || s.Doubted || w.disarmed {
 		return 0
 	}
 	if age := time.Duration(w.now() - since); orders.Rounds <= s.Tried.Rounds && age > -time.Minute { // else a clock was set back

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/client"
 	"dfs/mirror/tree"
 )
 
@@ -35,6 +36,9 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	}
 	switch {
 	case Unfinished(&d.attr):
+		if w.Guard && !d.empty { // nothing says whom it kept out when the killed job filled it
+			d.narrow = &tree.Inode{Mode: d.attr.Mode, GID: d.attr.GID, Mtime: r.Mtime}
+		}
 	case w.Staging == nil:
 		err = w.shut(ctx, &d.attr, &r.Inode, false)
 	default:
@@ -124,7 +128,7 @@ func (w *writer) policyHere(ctx context.Context, d *dir) (dfs.Layout, error) {
 }
 
 func (w *writer) setPolicy(ctx context.Context, d *dir) error {
-	if !w.Policies {
+	if !w.Policies || d.record.SamePolicy && d.record.Policy == 0 { // a former source keeps a policy that its mirror could not hold
 		return nil
 	}
 	want, err := w.policyHere(ctx, d)
@@ -199,7 +203,7 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 		if _, mentioned := slices.BinarySearch(d.names, maphash.String(w.seed, e.Name)); mentioned {
 			return nil
 		}
-		if !IsStaged(e.Name) && (w.DeleteLast || w.Keep != nil && w.Keep(at.path())) {
+		if !IsStaged(e.Name) && (w.DeleteLast || w.Keep != nil && w.Keep(at.path(), &e.Attr)) {
 			kept = true
 			return nil
 		}
@@ -237,12 +241,17 @@ func (w *writer) remove(ctx context.Context, at place, a *dfs.Attr) error {
 		return err
 	case kept:
 		return cmp.Or(w.protect(ctx, at, a.Ino, flags), errKept)
-	case !w.based && w.Staging == nil && at.in.record != nil:
+	case !w.based && w.HidePast && (at.in.record != nil || w.Keep != nil): // with Keep, the folder above it may stay
 		if err := w.hidePast(ctx, a); err != nil {
 			return err
 		}
 	}
-	return w.fs.Rmdir(ctx, root, at.in.attr.Ino, at.name)
+	err := w.fs.Rmdir(ctx, root, at.in.attr.Ino, at.name)
+	if w.Staging != nil && (errors.Is(err, dfs.ENOTEMPTY) || errors.Is(err, dfs.EBUSY)) {
+		_, err = w.fs.SetAttr(ctx, root, a.Ino, client.SetAttr{Mode: new(a.Mode & 0o7777)})
+		return cmp.Or(err, w.lose(at, errors.New("not removed: it is a bucket with versions, or has got new files")), errKept)
+	}
+	return err
 }
 
 func (w *writer) countRemoved(a *dfs.Attr) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 
 	"dfs"
@@ -50,7 +51,9 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 // orLose lets Write go on after an error that concerns only one name.
 func (w *writer) orLose(at place, err error) error {
 	if errors.Is(err, errKept) || w.Staging != nil && (errors.Is(err, ErrSkip) || errors.Is(err, dfs.EXDEV)) {
-		at.in.keeps = true
+		if at.in.keeps = true; errors.Is(err, dfs.EXDEV) {
+			err = fmt.Errorf("%w: its other name is in another subvolume here: replace the hard link at the source by a copy", ErrSkip)
+		}
 		return w.lose(at, err)
 	}
 	return err

@@ -37,12 +37,14 @@ type Options struct {
 	Shrink bool
 
 	// These count only if the top is not InBase.
-	Delete  bool                   // remove the names that no record mentions
-	Keep    func(path string) bool // exempts a name from Delete, and from the removal of a folder above it
-	Guard   bool                   // such a name also keeps the folders above it from getting new readers
-	Compare bool                   // read a file that exists, and write only the bytes that differ
-	Staging *Staging               // change no bytes under a final name
+	Delete  bool                                // remove the names that no record mentions
+	Keep    func(path string, a *dfs.Attr) bool // exempts a name from Delete, and from the removal of a folder above it
+	Guard   bool                                // such a name also keeps the folders above it from getting new readers
+	Compare bool                                // read a file that exists, and write only the bytes that differ
+	Staging *Staging                            // change no bytes under a final name
 
+	// HidePast closes a folder before its removal, for a source that may only have moved it.
+	HidePast bool
 	// DeleteLast has Delete ask Keep only when all files are durable and checked. It needs Staging.
 	DeleteLast bool
 

@@ -132,7 +132,7 @@ func (b *bucket) walk(ctx context.Context, emit func(*entry)) (err error) {
 			err = fmt.Errorf("%s does not list its keys in order: %q follows %q", b.Source, o.Key, last)
 		case b.excludesKey(o.Key):
 		case !object.IsText(o.Key) || len(o.Key) > object.KeyMax:
-			b.lose(o.Key[len(b.prefix):], errors.New("dfs cannot store this key"))
+			b.skip(o.Key[len(b.prefix):], errors.New("dfs cannot store this key"))
 		default:
 			err = w.add(ctx, o)
 		}

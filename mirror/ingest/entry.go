@@ -24,6 +24,8 @@ import (
 var (
 	errGone    = errors.New("the source lists it, but then does not find it: run the import again")
 	errChanged = errors.New("it has changed during the import: run that again")
+
+	errProtected = errors.New("chattr protects it in the target: exclude it, or run 'chattr -ia' there")
 )
 
 // entry is a record on its way, and the content of that record. Package folder reads it in one goroutine, from its first byte on.

@@ -20,6 +20,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/internal/exclude"
 	"dfs/internal/pace"
@@ -53,6 +54,7 @@ type job struct {
 	transfer.Job
 	fs       *client.FS
 	top      dfs.Attr // while names are missing, the last folder on the way
+	topACL   []byte
 	missing  []string
 	policies bool
 	classes  dfs.Classes // of the source
@@ -121,7 +123,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 			j.note("the manifest is incomplete, so the next run compares more files: %v", err)
 		}
 	}()
-	keep := func(at string) bool { return j.keeps(ctx, from, at) }
+	keep := func(at string, a *dfs.Attr) bool { return j.keeps(ctx, from, at, a) }
 	if j.DryRun {
 		defer j.showProgress(ctx, from)()
 		return j.source(from)(ctx, (&plan{job: j, keep: keep}).take)
@@ -138,7 +140,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	}
 	defer j.showProgress(ctx, from)()
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
-		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders,
+		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders, HidePast: j.backup == "" && !j.fromBucket(),
 		Delete: true, DeleteLast: j.Delete, Keep: keep, // each job removes the temporary files of a killed one
 		Staging: &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:    func(path string, err error) error { j.lose(path, err); return nil },
@@ -152,8 +154,19 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 // source turns entries into records. It holds the top back, so that a refusal changes nothing.
 func (j *job) source(from origin) tree.Source {
 	return func(ctx context.Context, sink tree.Sink) error {
-		var held *entry
+		var held, barred *entry
 		return from.feed(ctx, func(e *entry) error {
+			if barred != nil {
+				if e.Kind == tree.Leave && e.in == barred {
+					barred = nil
+				}
+				return nil
+			}
+			if e.err == nil && e.old.Flags&access.Protections != 0 && e.Protections == 0 { // else the flag may be from an earlier job
+				if e.err = errProtected; e.Kind == tree.Enter {
+					barred = e
+				}
+			}
 			for _, err := range e.lacks {
 				j.lose(e.path(), err)
 			}
@@ -210,9 +223,14 @@ func (j *job) excludesAbove(below string) bool {
 }
 
 // keeps decides about a name that only the target has.
-func (j *job) keeps(ctx context.Context, from origin, at string) bool {
+func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
 	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
-	if !j.Delete || j.unsure.Load() || j.excludes(at) || from.spares(ctx, at) || path.Base(at) == object.UploadsName {
+	stays := !j.Delete || j.unsure.Load() || j.excludes(at) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
+	if !stays && a.Flags&access.Protections != 0 {
+		j.lose(at, fmt.Errorf("not removed: %w", errProtected))
+		stays = true
+	}
+	if stays {
 		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
 		j.going = nil
 		return true

@@ -19,6 +19,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/internal/transfer"
 	"dfs/mirror/folder"
@@ -50,7 +51,9 @@ func TestJobs(t *testing.T) {
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
-		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
+		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
+		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile,
+		"opensNoLeftover":          opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -308,9 +311,11 @@ func restores(r *rig) {
 		r.is(err, nil)
 	}
 	r.spec.Password, r.spec.At, r.spec.Exclude = []byte("pw"), time.Unix(15, 0), [][]byte{[]byte("/cache")}
-	granted := false
+	granted, vacant := false, [][]byte(nil)
 	restore := func() (Restored, error) {
-		return Restore(r.Context(), r.fs, r.spec, func(dfs.Ino) (func(*dfs.Attr) bool, error) { return func(*dfs.Attr) bool { return granted }, nil }, r.listen())
+		return Restore(r.Context(), r.fs, r.spec, func(dfs.Ino, time.Time) (func(*dfs.Attr) bool, [][]byte, error) {
+			return func(*dfs.Attr) bool { return granted }, vacant, nil
+		}, r.listen())
 	}
 	done := must(restore())
 	r.is([]any{string(done.Settings), r.names(""), r.read("f"), r.stat("f").Layout, r.lost}, "[settings [f] one copies=2 []]")
@@ -363,6 +368,9 @@ func restores(r *rig) {
 		r.is([]any{strings.Contains(fmt.Sprint(err), refusal), r.stat("cache").Mode & 0o777}, []any{true, 0o700})
 		granted = true
 	}
+	vacant = [][]byte{[]byte("/cache")}
+	_, err = restore()
+	r.is(strings.Contains(fmt.Sprint(err), "a newer S3 key"), true)
 	r.spec.NewReaders = true
 	must(restore())
 	r.is(r.stat("cache").Mode&0o777, 0o750)
@@ -461,4 +469,60 @@ func opensNothingThatItCouldNotReplace(r *rig) {
 	r.sh("rm -r a/keys c/*; ln -s elsewhere a/keys; echo public >b/f; chmod 755 a b c")
 	r.is(r.tryWith(rot), nil)
 	r.is(fmt.Sprintf("%o %o %o", r.stat("a").Mode, r.stat("b").Mode, r.stat("c").Mode), "40700 40700 40711")
+}
+
+func obeysChattr(r *rig) {
+	r.sh("mkdir -p d/sub; echo old | tee log d/f gone")
+	r.run()
+	r.is(r.fs.Chattr(r.Context(), root, r.stat("gone").Ino, dfs.FlagImmutable), nil)
+	r.sh("rm gone")
+	r.spec.Delete = true
+	r.run("gone")
+	for _, name := range []string{"log", "d"} {
+		r.is(r.fs.Chattr(r.Context(), root, r.stat(name).Ino, dfs.FlagAppendOnly), nil)
+	}
+	r.sh("echo new | tee log d/f other")
+	r.run("d", "log")
+	r.is(r.read("log")+r.read("d/f")+r.read("other"), "old\nold\nnew\n")
+	r.is(r.tryWith(func(e *entry) { e.Protections = e.old.Flags & access.Protections }), nil)
+	r.equal("log", "d/f")
+}
+
+func keepsTheACLOfTheTarget(r *rig) {
+	r.sh("touch f; chmod 755 . f")
+	top := must(r.fs.MkdirAll(r.Context(), root, r.at(""), 0o755))
+	for _, acl := range []access.ACL{
+		{{Tag: access.TagOwner, Perm: 7}, {Tag: access.TagUser, Perm: 5, ID: 8}, {Tag: access.TagOwnGroup}, {Tag: access.TagMask, Perm: 5}, {Tag: access.TagOther}},
+		{{Tag: access.TagOwner, Perm: 7}, {Tag: access.TagUser, ID: 7}, {Tag: access.TagOwnGroup, Perm: 5}, {Tag: access.TagMask, Perm: 5}, {Tag: access.TagOther, Perm: 5}},
+	} {
+		r.is(r.fs.SetXattr(r.Context(), root, top.Ino, dfs.XattrAccessACL, acl.Encode(), 0), nil)
+		r.run()
+		for uid, want := range map[uint32]bool{7: false, 8: true} {
+			_, err := r.fs.Lookup(r.Context(), dfs.Cred{UID: uid}, top.Ino, "f")
+			r.is(err == nil, want)
+		}
+	}
+}
+
+func opensNoLeftoverOfAKill(r *rig) {
+	r.sh("mkdir -m 755 d")
+	must(r.fs.Mkdir(r.Context(), root, must(r.fs.MkdirAll(r.Context(), root, r.at(""), 0o755)).Ino, "d", 0o1700))
+	r.is(r.fs.WriteFile(r.Context(), root, r.at("d/secret"), nil, 0o644), nil)
+	r.run("d")
+	r.is(r.stat("d").Mode&0o777, 0o700)
+	r.spec.Delete = true
+	r.run()
+	r.is(r.stat("d").Mode&0o7777, 0o755)
+}
+
+func sparesWhatMovesMeanwhile(r *rig) {
+	r.sh("mkdir busy calm; touch busy/f calm/f")
+	r.run()
+	r.sh("rm calm/f")
+	r.spec.Delete = true
+	j := must(newJob(r.Context(), r.fs, r.spec, r.listen()))
+	from := must(openLocal(r.Context(), j))
+	r.sh("sleep 0.05; rm busy/f") // after a tick of the file system's clock
+	r.is(j.run(r.Context(), from), nil)
+	r.is([]any{r.lost, r.names("busy"), r.names("calm")}, "[[busy/f] [f] []]")
 }

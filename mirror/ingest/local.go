@@ -8,7 +8,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"strconv"
+	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,6 +23,8 @@ import (
 type local struct {
 	*job
 	device uint64 // of the top, unless that is in this cluster
+	began  time.Time
+	busy   sync.Map // for Delete: the paths of the folders that have changed between then and the end of their listing
 }
 
 const listNames = 512 // at once
@@ -31,16 +36,31 @@ func openLocal(ctx context.Context, j *job) (origin, error) {
 		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
 	}
 	if j.mountedAt(ctx, string(j.Source)) != 0 {
-		return &local{job: j}, nil
+		return &local{job: j, began: time.Now()}, nil
 	}
-	return &local{j, top.e.device}, nil
+	return &local{job: j, began: time.Now(), device: top.e.device}, nil
 }
 
 func (j *job) localTop(dir string) *localFile {
 	return &localFile{e: j.newEntry(nil, tree.Enter, ""), top: dir}
 }
 
-func (*local) spares(context.Context, string) bool { return false }
+// spares keeps a name that may have moved into a folder which the walk had passed already.
+func (l *local) spares(_ context.Context, at string) bool {
+	_, busy := l.busy.Load(path.Dir(at))
+	if busy {
+		l.lose(at, errors.New("not removed: its folder has changed during the import: run that again"))
+	}
+	return busy
+}
+
+// noteChange follows the listing of a folder. A ctime far ahead is from a wrong clock.
+func (l *local) noteChange(dir *localFile) {
+	st, err := dir.stat(unix.AT_STATX_FORCE_SYNC)
+	if at := timeOf(st.Ctime); err != nil || at != dir.e.Ctime || at.Time().After(l.began) && time.Until(at.Time()) < time.Minute {
+		l.busy.Store(dir.e.path(), true)
+	}
+}
 
 // systemOf returns the type of a file system, or 0.
 func systemOf(fd int) int64 {
@@ -54,6 +74,8 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 		l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)
+			} else if e.Kind == tree.Leave && l.Delete {
+				l.noteChange(e.file.(*localFile))
 			}
 			emit(e)
 		})

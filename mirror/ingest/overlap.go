@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/exclude"
 	"dfs/internal/mountinfo"
 	"dfs/mirror/folder"
 	"dfs/object"
@@ -118,7 +119,7 @@ func (j *job) find(ctx context.Context, at dfs.Ino, below string) (dfs.Ino, erro
 	return at, nil
 }
 
-// spares keeps Delete from the repository, which another server may serve from a mount of the target.
+// spares keeps Delete from what the backup lacks, and from the repository, which another server may serve from a mount of the target.
 func (b *backup) spares(ctx context.Context, at string) bool {
 	if dir := path.Dir(at); dir != b.asked {
 		key, err := b.find(ctx, b.top.Ino, path.Join(dir, b.keyFile))
@@ -126,5 +127,5 @@ func (b *backup) spares(ctx context.Context, at string) bool {
 			b.note("%q has the repository, which stays", dir)
 		}
 	}
-	return b.hasKey
+	return b.hasKey || exclude.Matches(b.lacks, "/"+at)
 }

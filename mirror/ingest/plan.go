@@ -16,7 +16,7 @@ import (
 // plan is the sink of a dry run. It reads no content.
 type plan struct {
 	*job
-	keep  func(path string) bool
+	keep  func(path string, a *dfs.Attr) bool
 	names [][]uint64 // for Delete: hashes of those in each entered folder
 }
 
@@ -88,7 +88,7 @@ func (p *plan) sweep(ctx context.Context, dir string, a *dfs.Attr, names []uint6
 			return nil
 		}
 		at := path.Join(dir, e.Name)
-		stays := p.keep(at)
+		stays := p.keep(at, &e.Attr)
 		if !stays {
 			stays, err = p.sweep(ctx, at, &e.Attr, nil)
 		}

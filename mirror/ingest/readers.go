@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,13 +21,13 @@ import (
 
 // A file is often protected only by the folders above it. This file keeps a job from giving it new readers unnoticed.
 
-// Grants returns a test for the folders below a top to which mounts, S3 keys or buckets are limited.
-type Grants func(top dfs.Ino) (func(folder *dfs.Attr) bool, error)
+// Grants is settings.Granted.
+type Grants func(top dfs.Ino, since time.Time) (granted func(folder *dfs.Attr) bool, vacant [][]byte, _ error)
 
 // refuseNewReaders looks at each folder of the backup that the target has already, before anything changes.
 func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
-	granted, err := grants(b.top.Ino)
-	if err != nil {
+	granted, vacant, err := grants(b.top.Ino, b.snapshot.Time)
+	if err != nil || len(vacant) == 0 && !b.targetHasFiles() {
 		return err
 	}
 	elsewhere := b.snapshot.Host != restic.HostOf(uint64(b.fs.ClusterMap().Cluster)) // whose inode numbers mean nothing here
@@ -37,6 +38,8 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		} else if e.in == nil {
 			e.old = b.top
 			b.keepClosed(e, func(string, ...any) {})
+		} else if slices.ContainsFunc(vacant, func(p []byte) bool { return path.Base(string(p)) == e.Name && string(p) == "/"+e.path() }) {
+			return cli.Refusedf("a newer S3 key or bucket is limited to the path %q, and would get the old files. %s", e.path(), next)
 		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
 		} else if (elsewhere || uint64(e.old.Ino) != e.ID) && granted(&e.old) {
@@ -80,10 +83,16 @@ func isBelowClosed(dir string) bool {
 
 // keepClosed takes from the top the rights that would open a private target.
 func (j *job) keepClosed(top *entry, note func(string, ...any)) {
-	if top.Mode&^j.top.Mode&0o011 != 0 {
+	open, own := folder.GateOf(&top.Inode).AdmitsAll(access.Exec), access.Gate{Attr: j.top, ACL: j.topACL}
+	if top.Mode&^j.top.Mode&0o011 != 0 || open && !own.AdmitsAll(access.Exec) {
 		note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
+		if !open && (top.GID != j.top.GID || own.ACL != nil || slices.ContainsFunc(top.Xattrs, tree.Xattr.IsACL)) { // no mode admits just those whom both admit
+			top.Mode, own.ACL = top.Mode&^0o077, nil
+		}
 		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
-		top.Xattrs = slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
+		if top.Xattrs = slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL); own.ACL != nil { // without it, the group would get the rights of the mask
+			top.Xattrs = append(top.Xattrs, tree.Xattr{Name: dfs.XattrAccessACL, Value: own.ACL})
+		}
 	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && !j.targetHasFiles() {
 		note("the target becomes private, because a folder above the original kept some users out")
 		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)

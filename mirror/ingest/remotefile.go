@@ -119,7 +119,7 @@ func (f *remoteFile) chooseRights(ctx context.Context) (err error) {
 		}
 	}
 	if old.Type() == kind && (e.in == nil || !folder.Unfinished(&old)) {
-		e.Inode = tree.Inode{Mode: old.Mode, UID: old.UID, GID: old.GID, Mtime: old.Mtime, Protections: old.Flags & (dfs.FlagImmutable | dfs.FlagAppendOnly)}
+		e.Inode = tree.Inode{Mode: old.Mode, UID: old.UID, GID: old.GID, Mtime: old.Mtime}
 		if kind == dfs.TypeFile {
 			e.Mode &^= 0o6000 // other bytes must not inherit privileges
 		}

@@ -36,7 +36,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	if j.targetHasFiles() && j.Confirmed && !j.NewReaders {
+	if len(j.missing) == 0 && (j.Confirmed || !j.targetHasFiles()) && !j.NewReaders {
 		if err := b.refuseNewReaders(ctx, grants); err != nil {
 			return Restored{}, err
 		}
@@ -71,6 +71,7 @@ type backup struct {
 	repo     *restic.Repo
 	snapshot restic.Snapshot
 	settings []byte
+	lacks    [][]byte // see settings.Lacks
 
 	keyFile string // by which spares knows the repository
 	asked   string // the folder in which it has last looked
@@ -115,6 +116,9 @@ func (b *backup) open(ctx context.Context) error {
 	found := errors.New("the top is readable") // which is worth knowing before the target is created
 	if err := b.walk(ctx, func(top *entry) error { b.settings = top.Settings; return found }); !errors.Is(err, found) {
 		return err
+	}
+	if b.lacks = exclude.FromTags(exclude.Tags(settings.Lacks(b.settings)), string(b.Only)); len(b.lacks) > 0 {
+		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}
 	return nil
 }

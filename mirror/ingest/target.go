@@ -30,6 +30,9 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 		}
 		j.top = a
 	}
+	if err == nil && j.top.Flags&dfs.FlagAccessACL != 0 {
+		j.topACL, err = j.fs.GetXattr(ctx, root, j.top.Ino, dfs.XattrAccessACL)
+	}
 	return err
 }
 

@@ -34,21 +34,31 @@ var root = dfs.Cred{Checked: true}
 // Apply sets all that it can below the folder top, and may be repeated. refused has what the cluster does not take.
 // After a failure, such as a silent leader, a repetition may set more. It sets nothing outside top.
 func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
-	return change(ctx, admin, fs, top, encoded, false)
+	return change(ctx, admin, fs, top, encoded, nil, false)
 }
 
-// Classes returns the names that the source has for its classes of disks.
-func Classes(encoded []byte) dfs.Classes {
-	s := &mirrorpb.Settings{}
-	_ = proto.Unmarshal(encoded, s) // Apply says so
-	return s.Classes
+// Replace is Apply for a mirror, whose present settings are own. It also ends the schedules that the source lacks, and makes the
+// source's subvolumes: a failback could follow no move and no link across those.
+func Replace(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, own, encoded []byte) (refused []error, failure error) {
+	return change(ctx, admin, fs, top, encoded, decode(own), false)
 }
+
+// decode leaves it to Apply to report damage.
+func decode(encoded []byte) *mirrorpb.Settings {
+	s := &mirrorpb.Settings{}
+	_ = proto.Unmarshal(encoded, s)
+	return s
+}
+
+// Lacks returns the patterns of files that a copy lacks because its source was a mirror.
+func Lacks(encoded []byte) [][]byte { return decode(encoded).Lacks }
+
+// Classes returns the names that the source has for its classes of disks.
+func Classes(encoded []byte) dfs.Classes { return decode(encoded).Classes }
 
 // LostVersions names each folder with versioning that overlaps a part of the tree.
 func LostVersions(encoded []byte, part string) (lost []error) {
-	s := &mirrorpb.Settings{}
-	_ = proto.Unmarshal(encoded, s) // Apply says so
-	for _, at := range versionedAt(s, part) {
+	for _, at := range versionedAt(decode(encoded), part) {
 		lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: switch versioning, object lock and lifecycle rules on again", at))
 	}
 	return lost
@@ -104,14 +114,14 @@ func Disarm(encoded []byte) (_ []byte, names []string) {
 	return encoded, names
 }
 
-// Lift removes settings, but for the schedule of top, aging and the quotas of users. A former source must take what its successor has
+// Lift removes settings, but for schedules that have snapshots, aging and the quotas of users. A former source must take what its successor has
 // allowed, and must not publish it by a bucket that is gone there.
 func Lift(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
-	refused, failure := change(ctx, admin, fs, top, encoded, true)
+	refused, failure := change(ctx, admin, fs, top, encoded, nil, true)
 	return errors.Join(append(refused, failure)...)
 }
 
-func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte, lift bool) (refused []error, failure error) {
+func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte, replaced *mirrorpb.Settings, lift bool) (refused []error, failure error) {
 	s := &mirrorpb.Settings{}
 	if err := proto.Unmarshal(encoded, s); err != nil {
 		return []error{fmt.Errorf("the settings are damaged: %w", err)}, nil
@@ -137,10 +147,18 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 			return err
 		})
 	}
+	for _, x := range replaced.GetSchedules() { // the others must not inherit shorter times even for a moment
+		if !slices.ContainsFunc(s.Schedules, func(next *mirrorpb.Settings_Schedule) bool { return bytes.Equal(next.Path, x.Path) }) {
+			set("the schedule", x.Path, inheritSchedule)
+		}
+	}
 	for _, x := range s.Schedules {
 		set("the schedule", x.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+			if lift {
+				return liftSchedule(ctx, conn, folder, top)
+			}
 			schedule := &adminpb.Schedule{EveryNanos: x.EveryNanos, AllNanos: x.AllNanos, HourlyNanos: x.HourlyNanos, DailyNanos: x.DailyNanos}
-			_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: unless(lift, schedule), Inherit: lift && folder != uint64(top)})
+			_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: schedule})
 			return err
 		})
 	}
@@ -169,6 +187,13 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 			return setQuota(ctx, conn, folder, q)
 		})
 	}
+	for _, at := range unless(replaced == nil, s.Subvolumes) {
+		if _, err := find(ctx, fs, top, string(at)); !errors.Is(err, dfs.ENOENT) && !errors.Is(err, dfs.ENOTDIR) { // else it is excluded, or newer
+			set("the boundary", at, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+				return inherit(ctx, conn, &mirrorpb.InheritRequest{Folder: folder, Subvolume: true})
+			})
+		}
+	}
 	var home string
 	if len(s.Buckets) > 0 && failure == nil {
 		home, failure = pathOf(ctx, fs, top)
@@ -186,6 +211,20 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 		})
 	}
 	return refused, failure
+}
+
+func inheritSchedule(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
+	_, err := adminpb.NewAdminClient(conn).FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Inherit: true})
+	return err
+}
+
+// liftSchedule leaves one that has snapshots. They would expire by the times of the folder above, and keep the border anyway.
+func liftSchedule(ctx context.Context, conn *grpc.ClientConn, folder uint64, top dfs.Ino) error {
+	list, err := adminpb.NewAdminClient(conn).Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: folder}, Own: true})
+	if err != nil || len(list.Snapshots) > 0 || folder == uint64(top) {
+		return err
+	}
+	return inheritSchedule(ctx, conn, folder)
 }
 
 func unless[T any](lift bool, value T) (none T) {

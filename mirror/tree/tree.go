@@ -40,6 +40,8 @@ type Record struct {
 	InBase bool
 	Base   string
 
+	SamePolicy bool // of a folder: the base had it at the same place, with the same policy
+
 	// Of a regular file. Both lists are sorted, disjoint, and within Size.
 	Changed []Range // the bytes that may differ from the base, with all behind its old size; without InBase, it is not used
 	Data    []Range // those of the changed bytes that are no holes; without InBase, those of all bytes

@@ -35,3 +35,6 @@ func MomentOf(name string) (time.Time, error) {
 func (c *Change) OnlyLeads() bool {
 	return c.Kind == Change_ENTER && c.Origin == Change_SAME && c.Differs == 0
 }
+
+// BeganNanos returns when the last whole round began. Its files are older if the source is a mirror.
+func (s *State) BeganNanos() int64 { return s.FreshNanos + s.Base.GetBehindNanos() }

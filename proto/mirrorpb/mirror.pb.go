@@ -1095,8 +1095,10 @@ type Snapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	TimeNanos     int64                  `protobuf:"varint,2,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"`
-	Unflushed     bool                   `protobuf:"varint,3,opt,name=unflushed,proto3" json:"unflushed,omitempty"` // it lacks the last changes of a late mount
-	Final         bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`         // the folder was demoted by then
+	Unflushed     bool                   `protobuf:"varint,3,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                        // it lacks the last changes of a late mount
+	Final         bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`                                // the folder was demoted by then
+	BehindNanos   int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"` // the folder is in a mirror, which had this age
+	Late          bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                  // and was late
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1155,6 +1157,20 @@ func (x *Snapshot) GetUnflushed() bool {
 func (x *Snapshot) GetFinal() bool {
 	if x != nil {
 		return x.Final
+	}
+	return false
+}
+
+func (x *Snapshot) GetBehindNanos() int64 {
+	if x != nil {
+		return x.BehindNanos
+	}
+	return 0
+}
+
+func (x *Snapshot) GetLate() bool {
+	if x != nil {
+		return x.Late
 	}
 	return false
 }
@@ -1938,10 +1954,11 @@ type Round struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            *Snapshot              `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 	BeganNanos    int64                  `protobuf:"varint,2,opt,name=began_nanos,json=beganNanos,proto3" json:"began_nanos,omitempty"`
-	Of            []byte                 `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`            // hash of all that decides which records the source sends
-	Records       uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"` // that are durable at the target
-	Off           int64                  `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`         // in the next one
-	Tries         uint32                 `protobuf:"varint,6,opt,name=tries,proto3" json:"tries,omitempty"`     // since the last progress
+	Of            []byte                 `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`             // hash of all that decides which records the source sends
+	Records       uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"`  // that are durable at the target
+	Off           int64                  `protobuf:"varint,5,opt,name=off,proto3" json:"off,omitempty"`          // in the next one
+	Tries         uint32                 `protobuf:"varint,6,opt,name=tries,proto3" json:"tries,omitempty"`      // since the last progress
+	Settings      []byte                 `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"` // hash of those at its beginning
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2016,6 +2033,13 @@ func (x *Round) GetTries() uint32 {
 		return x.Tries
 	}
 	return 0
+}
+
+func (x *Round) GetSettings() []byte {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
 }
 
 type Progress struct {
@@ -2245,6 +2269,7 @@ func (x *HoldRequest) GetAdvanced() bool {
 type GrantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Top           uint64                 `protobuf:"varint,1,opt,name=top,proto3" json:"top,omitempty"`
+	SinceNanos    int64                  `protobuf:"varint,2,opt,name=since_nanos,json=sinceNanos,proto3" json:"since_nanos,omitempty"` // older keys and buckets are left out of vacant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2286,10 +2311,18 @@ func (x *GrantsRequest) GetTop() uint64 {
 	return 0
 }
 
+func (x *GrantsRequest) GetSinceNanos() int64 {
+	if x != nil {
+		return x.SinceNanos
+	}
+	return 0
+}
+
 type GrantsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folders       []uint64               `protobuf:"varint,1,rep,packed,name=folders,proto3" json:"folders,omitempty"` // in order
 	Example       []byte                 `protobuf:"bytes,2,opt,name=example,proto3" json:"example,omitempty"`         // the path of one, below the top
+	Vacant        [][]byte               `protobuf:"bytes,3,rep,name=vacant,proto3" json:"vacant,omitempty"`           // paths of keys and buckets whose folder is gone. The next one there takes over
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2338,11 +2371,19 @@ func (x *GrantsReply) GetExample() []byte {
 	return nil
 }
 
+func (x *GrantsReply) GetVacant() [][]byte {
+	if x != nil {
+		return x.Vacant
+	}
+	return nil
+}
+
 type InheritRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
 	Trash         *Settings_Trash        `protobuf:"bytes,2,opt,name=trash,proto3" json:"trash,omitempty"` // either may be missing
 	Schedule      *Settings_Schedule     `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Subvolume     bool                   `protobuf:"varint,4,opt,name=subvolume,proto3" json:"subvolume,omitempty"` // make it one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2396,6 +2437,13 @@ func (x *InheritRequest) GetSchedule() *Settings_Schedule {
 		return x.Schedule
 	}
 	return nil
+}
+
+func (x *InheritRequest) GetSubvolume() bool {
+	if x != nil {
+		return x.Subvolume
+	}
+	return false
 }
 
 type InheritReply struct {
@@ -2579,6 +2627,8 @@ type Settings struct {
 	Classes       []string                 `protobuf:"bytes,7,rep,name=classes,proto3" json:"classes,omitempty"`                         // dfs.Classes, for the storage policies of folders
 	TrashAbove    *Settings_Trash          `protobuf:"bytes,8,opt,name=trash_above,json=trashAbove,proto3" json:"trash_above,omitempty"` // what the top inherits, unless that is off
 	ScheduleAbove *Settings_Schedule       `protobuf:"bytes,9,opt,name=schedule_above,json=scheduleAbove,proto3" json:"schedule_above,omitempty"`
+	Subvolumes    [][]byte                 `protobuf:"bytes,11,rep,name=subvolumes,proto3" json:"subvolumes,omitempty"` // below the top, without those that have a quota
+	Lacks         [][]byte                 `protobuf:"bytes,12,rep,name=lacks,proto3" json:"lacks,omitempty"`           // patterns that the mirrors in or around the tree exclude
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2679,6 +2729,20 @@ func (x *Settings) GetTrashAbove() *Settings_Trash {
 func (x *Settings) GetScheduleAbove() *Settings_Schedule {
 	if x != nil {
 		return x.ScheduleAbove
+	}
+	return nil
+}
+
+func (x *Settings) GetSubvolumes() [][]byte {
+	if x != nil {
+		return x.Subvolumes
+	}
+	return nil
+}
+
+func (x *Settings) GetLacks() [][]byte {
+	if x != nil {
+		return x.Lacks
 	}
 	return nil
 }
@@ -3661,13 +3725,15 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06Origin\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x1a\n" +
-	"\brestores\x18\x03 \x01(\x04R\brestores\"u\n" +
+	"\brestores\x18\x03 \x01(\x04R\brestores\"\xac\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
 	"time_nanos\x18\x02 \x01(\x03R\ttimeNanos\x12\x1c\n" +
 	"\tunflushed\x18\x03 \x01(\bR\tunflushed\x12\x14\n" +
-	"\x05final\x18\x04 \x01(\bR\x05final\"\xf0\x06\n" +
+	"\x05final\x18\x04 \x01(\bR\x05final\x12!\n" +
+	"\fbehind_nanos\x18\x05 \x01(\x03R\vbehindNanos\x12\x12\n" +
+	"\x04late\x18\x06 \x01(\bR\x04late\"\xf0\x06\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
@@ -3788,7 +3854,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x04OPEN\x10\x04\x12\v\n" +
 	"\aTENANTS\x10\x05\x12\n" +
 	"\n" +
-	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"\xa3\x01\n" +
+	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"\xbf\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
@@ -3796,7 +3862,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x02of\x18\x03 \x01(\fR\x02of\x12\x18\n" +
 	"\arecords\x18\x04 \x01(\x04R\arecords\x12\x10\n" +
 	"\x03off\x18\x05 \x01(\x03R\x03off\x12\x14\n" +
-	"\x05tries\x18\x06 \x01(\rR\x05tries\"\xa2\x01\n" +
+	"\x05tries\x18\x06 \x01(\rR\x05tries\x12\x1a\n" +
+	"\bsettings\x18\a \x01(\fR\bsettings\"\xa2\x01\n" +
 	"\bProgress\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x14\n" +
@@ -3821,16 +3888,20 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\bR\bsettings\x12\x12\n" +
 	"\x04look\x18\v \x01(\bR\x04look\x12\x18\n" +
 	"\aexclude\x18\r \x03(\fR\aexclude\x12\x1a\n" +
-	"\badvanced\x18\f \x01(\bR\badvanced\"!\n" +
+	"\badvanced\x18\f \x01(\bR\badvanced\"B\n" +
 	"\rGrantsRequest\x12\x10\n" +
-	"\x03top\x18\x01 \x01(\x04R\x03top\"A\n" +
+	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x1f\n" +
+	"\vsince_nanos\x18\x02 \x01(\x03R\n" +
+	"sinceNanos\"Y\n" +
 	"\vGrantsReply\x12\x18\n" +
 	"\afolders\x18\x01 \x03(\x04R\afolders\x12\x18\n" +
-	"\aexample\x18\x02 \x01(\fR\aexample\"\x9b\x01\n" +
+	"\aexample\x18\x02 \x01(\fR\aexample\x12\x16\n" +
+	"\x06vacant\x18\x03 \x03(\fR\x06vacant\"\xb9\x01\n" +
 	"\x0eInheritRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x123\n" +
 	"\x05trash\x18\x02 \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12<\n" +
-	"\bschedule\x18\x03 \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\bschedule\"\x0e\n" +
+	"\bschedule\x18\x03 \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\bschedule\x12\x1c\n" +
+	"\tsubvolume\x18\x04 \x01(\bR\tsubvolume\"\x0e\n" +
 	"\fInheritReply\"\x99\x03\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
@@ -3846,7 +3917,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\xdf\t\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\x95\n" +
+	"\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
 	"\x05trash\x18\x02 \x03(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12>\n" +
@@ -3859,7 +3931,11 @@ const file_mirror_proto_rawDesc = "" +
 	"\aclasses\x18\a \x03(\tR\aclasses\x12>\n" +
 	"\vtrash_above\x18\b \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\n" +
 	"trashAbove\x12G\n" +
-	"\x0eschedule_above\x18\t \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\rscheduleAbove\x1a\xe4\x01\n" +
+	"\x0eschedule_above\x18\t \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\rscheduleAbove\x12\x1e\n" +
+	"\n" +
+	"subvolumes\x18\v \x03(\fR\n" +
+	"subvolumes\x12\x14\n" +
+	"\x05lacks\x18\f \x03(\fR\x05lacks\x1a\xe4\x01\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +

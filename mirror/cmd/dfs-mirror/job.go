@@ -83,7 +83,9 @@ func serve(verb string) error {
 func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
 	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
 	defer admin.Close()
-	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino) (func(*dfs.Attr) bool, error) { return settings.Granted(ctx, admin, top) }, tell)
+	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino, since time.Time) (func(*dfs.Attr) bool, [][]byte, error) {
+		return settings.Granted(ctx, admin, top, since)
+	}, tell)
 	if err != nil || len(done.Settings) == 0 {
 		return err
 	}

@@ -112,7 +112,7 @@ func (g *verbs) newRemove() *cobra.Command {
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), map[mirrorpb.Copy_Kind]string{
 			mirrorpb.Copy_BACKUP:   "The repository stays. The cluster forgets its password, so keep yours.",
-			mirrorpb.Copy_MIRROR:   "The folder becomes writable, and its snapshots stay. Its set-id programs and devices then work. Run this at the source too.",
+			mirrorpb.Copy_MIRROR:   "The folder becomes writable, and its snapshots stay. Its set-id programs and devices then work. Only 'dfs mirror promote' would give it the source's quotas, trash rules, schedules and buckets. Run this at the source too.",
 			mirrorpb.Copy_SOURCE:   "The folder will be writable. A mirror that still follows reads everything again, unless you revoke its certificate.",
 			mirrorpb.Copy_PROMOTED: "Its snapshots stay, and expire no more. A rejoin of the old source will read everything.",
 		}[c.Kind])
@@ -191,7 +191,7 @@ func (g *verbs) find(ctx context.Context, args []string) ([]*mirrorpb.Copy, erro
 		return c.Folder != folder && (!g.fromRoot || string(c.Path) != path.Clean("/"+args[0]))
 	})
 	if len(list) == 0 {
-		return nil, fmt.Errorf("%s has no such %s: see 'dfs %[2]s list'", args[0], g.noun)
+		return nil, fmt.Errorf("%s has no such %s: see 'dfs %[2]s list'; for a folder that was moved or made anew, give its path there with --root", args[0], g.noun)
 	}
 	return prefer(list, func(c *mirrorpb.Copy) bool { return c.Folder == folder }), nil
 }

@@ -66,7 +66,7 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
 	if req.Snapshot != 0 {
-		fmt.Fprintln(hints, "Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled.")
+		fmt.Fprintln(hints, "The permissions are those of then, so repeat later restrictions. Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled.")
 	}
 	if c.State.Note != "" {
 		return errors.New(c.State.Note)
