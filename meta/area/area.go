@@ -326,6 +326,7 @@ func Confine(g *group.Group, area dfs.Ino, inos []dfs.Ino) error {
 	}
 	return g.Failure(g.Node().LocalRead(func(v meta.View) error {
 		v = v.Within(area)
+		v.Ungated = true // the mode is not used
 		for _, ino := range inos {
 			if ino.IsLockName() {
 				return status.Error(codes.PermissionDenied, "the certificate of this mount is limited to a folder: it cannot lock names of the whole cluster")
