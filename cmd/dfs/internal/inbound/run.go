@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/client"
 	"dfs/cmd/dfs/internal/command"
@@ -130,6 +131,9 @@ func (o *options) findKeys(ctx context.Context) (*auth.Ring, error) {
 	defer fs.Close() // it has changed nothing
 	if fs.Restrictions() != 0 && !o.job.DryRun {
 		return nil, errors.New("this machine's certificate is read-only or squashes root, so it cannot give files their owners: run this as an admin")
+	}
+	if fs.Root() != dfs.RootIno && !o.job.DryRun {
+		return nil, cli.Refusedf("this machine's certificate is limited to a folder, so it cannot lock the target against other jobs: run this as an admin")
 	}
 	return fs.Keys(), nil
 }
