@@ -263,19 +263,12 @@ func (in *inode) flushBefore(ctx context.Context, size int64) error {
 		if !pending {
 			return nil
 		}
-		if kept {
-			in.fs.app.Push()
-			in.fs.changes.Hurry()
-			short, cancel := context.WithTimeout(ctx, uncoveredWait)
-			_ = in.file.Wait(short, seq) // await reports it
-			cancel()
-		}
-		if size == 0 {
+		if size == 0 && !kept {
 			in.file.Discard(errDiscarded) // so that a program can empty a full disk
 		}
 		in.fs.app.Push()
 		err := in.await(ctx, seq)
-		if errors.Is(err, dfs.ENOSPC) && size == 0 {
+		if errors.Is(err, dfs.ENOSPC) && size == 0 && !kept {
 			continue
 		}
 		if err != nil {

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 
@@ -113,5 +115,26 @@ func TestVersionsAreLinearizable(t *testing.T) {
 		return []objectCaller{g.versionCaller(&texts), other.versionCaller(&texts), withMarkers(g.caller()), func(kind int, text string) (objectCall, error) {
 			return mount(kind^1, text) // it writes less often, so that the removals keep up
 		}}
+	})
+}
+
+func TestTruncationKeepsAWholeVersionWhileTheServersAreAway(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		g.ok("versioning", g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		f, err := tree.OpenFile("k", os.O_WRONLY|os.O_CREATE, 0o644)
+		c.ok(err)
+		c.Kill("chunk-1")
+		c.Kill("chunk-2")
+		var writer sync.WaitGroup
+		writer.Go(func() { err = cmp.Or(errorOf(f.Write([]byte("kept"))), f.Truncate(0), f.Close()) })
+		time.Sleep(15 * time.Second)
+		c.Restart("chunk-1")
+		c.Restart("chunk-2")
+		writer.Wait()
+		time.Sleep(2 * time.Minute) // the chunk is sealed, and gets its third copy
+		c.ok(err)
+		if call, err := g.versionCaller(new(sync.Map))(0, ""); !slices.Contains(call.listed, "kept") {
+			t.Errorf("the versions are %q: %v", call.listed, err)
+		}
 	})
 }
