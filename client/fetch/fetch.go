@@ -127,8 +127,10 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 			fr.cache.End(flight, off, data)
 			return nil
 		case flight != nil:
+			began := time.Now()
 			select {
 			case <-flight.Done():
+				fr.flow.waited(time.Since(began), time.Now())
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}

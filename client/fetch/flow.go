@@ -11,37 +11,41 @@ import (
 )
 
 // Read-ahead covers a horizon: a multiple of the time that a record takes from an idle server. So windows grow until queues at the
-// disks or on the network stop the rate from growing with them.
+// disks or on the network stop the rate from growing with them. But it covers no more time than reads have lately waited for it:
+// where the program or the processor sets the rate, a larger window only costs memory, and its bytes leave the processor's cache.
 
 // Bounds of read-ahead.
 const (
 	horizonFactor = 32
 	horizonMax    = 250 * time.Millisecond
+	waitHorizons  = 8           // a wait counts for so long
 	delayRise     = 256         // fetches until the delay has followed slower servers
 	readerIdle    = time.Second // then a reader leaves its part of the cache to the others
 )
 
-// recent counts the bytes of the last horizon, about.
+// recent is a sum over the last horizon, about.
 type recent struct {
-	bytes float64
-	at    time.Time
+	sum float64
+	at  time.Time
 }
 
 func (r *recent) add(n int, now time.Time, horizon time.Duration) int64 {
 	if d := now.Sub(r.at); d > 0 {
-		r.bytes, r.at = r.bytes*math.Exp(-float64(d)/float64(max(horizon, 1))), now
+		r.sum, r.at = r.sum*math.Exp(-float64(d)/float64(max(horizon, 1))), now
 	}
-	r.bytes += float64(n)
-	return int64(r.bytes)
+	r.sum += float64(n)
+	return int64(r.sum)
 }
 
 // flow is the read-ahead of all files.
 type flow struct {
 	delay atomic.Int64 // nanoseconds of the fastest records
+	cover atomic.Int64 // nanoseconds that reads have lately waited
 	count atomic.Int64 // of readers
 
 	mu      sync.Mutex
-	arrived recent
+	arrived recent                // bytes
+	waits   recent                // microseconds
 	readers map[*Reader]time.Time // when each has last read ahead
 	swept   time.Time
 }
@@ -50,10 +54,23 @@ func (f *flow) horizon() time.Duration {
 	return min(horizonFactor*time.Duration(f.delay.Load()), horizonMax)
 }
 
+// waited notes that a read has waited for a fetch under way.
+func (f *flow) waited(d time.Duration, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.waitedLocked(d, now)
+}
+
+// +checklocks:f.mu
+func (f *flow) waitedLocked(d time.Duration, now time.Time) {
+	f.cover.Store(f.waits.add(int(d.Microseconds()), now, waitHorizons*f.horizon()) * int64(time.Microsecond))
+}
+
 // fetched notes a fetch in the background.
 func (f *flow) fetched(bytes int, began, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.waitedLocked(0, now) // earlier waits fade
 	if f.arrived.add(bytes, now, f.horizon()); bytes < dfs.RecordBytes/2 {
 		return
 	}
@@ -102,7 +119,8 @@ func (fr *Fetcher) Advise(r *Reader, off int64, n int) (from, to int64) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	from, to = r.places.Advise(off, n, r.read.add(n, now, fr.flow.horizon()), fr.cfg.CacheBytes*7/16/max(fr.flow.count.Load(), 1))
+	need := r.read.add(n, now, min(fr.flow.horizon(), time.Duration(fr.flow.cover.Load())))
+	from, to = r.places.Advise(off, n, need, fr.cfg.CacheBytes*7/16/max(fr.flow.count.Load(), 1))
 	if from < to && now.Sub(r.joined) >= readerIdle/4 {
 		r.joined = now
 		fr.flow.join(r, now)

@@ -3,6 +3,8 @@ package drives
 import (
 	"testing"
 	"time"
+
+	"dfs/client"
 )
 
 func (r *rig) atLeast(what string, got, want float64) {
@@ -34,6 +36,21 @@ func TestOneMountUsesManyDisks(t *testing.T) {
 		r.atMost("disk reads for a MiB", x.diskReads/(x.bytes/mib), 1.3)
 		x = r.read(one, 64*mib)
 		r.atMost("bytes fetched for a byte, by a program that stops early", float64(x.FetchedBytes)/x.bytes, 1.45)
+	})
+}
+
+func TestReadAheadDoesNotGrowWhileNoReadWaits(t *testing.T) {
+	shape{model: Model{Rate: 500 * mib}, servers: 3, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
+		const read = 96 * mib
+		inos, _ := r.write(1, 128*mib)
+		x := r.measure(1, read, func(fs *client.FS, _ int) {
+			r.visit(fs, inos[0], read/step, step, func(i int64) int64 {
+				time.Sleep(600 * time.Microsecond) // the program is a little slower than a disk
+				return i * step
+			})
+		})
+		r.atLeast("MiB/s", x.rate(), 360)
+		r.atMost("MiB ahead of the program", float64(x.FetchedBytes-read)/mib, 9)
 	})
 }
 
