@@ -370,3 +370,35 @@ func TestCallsOnOneNameWaitForNoTimer(t *testing.T) {
 		}
 	})
 }
+
+func TestKernelGetsTheNamesOfANewFolderUntilItChanges(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const files = 100
+		a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+		time.Sleep(2 * time.Second) // until they have leases
+		dir := a.mkdir(dfs.RootIno, "new")
+		for i := range files {
+			a.create(dir, fmt.Sprint(i))
+		}
+		k := newNameCache(b.fs, b.find(dfs.RootIno, "new"), time.Microsecond)
+		walk := func() (found, cached int) {
+			before := k.valid
+			for i := range files {
+				b.attr(dir)
+				ino, err := k.lookup(t.Context(), fmt.Sprint(i))
+				if c.ok(err); ino != 0 {
+					found++
+				}
+			}
+			return found, k.valid - before
+		}
+		if _, cached := walk(); cached < files*3/4 {
+			t.Errorf("the kernel may cache %d of %d names", cached, files)
+		}
+		c.ok(a.fs.Unlink(t.Context(), root, dir, fmt.Sprint(files-1)))
+		found, _ := walk()
+		is(b, "files after a removal", found, files-1)
+		_, cached := walk()
+		is(b, "cached names of a folder that changes", cached, 0)
+	})
+}

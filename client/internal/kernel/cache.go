@@ -21,6 +21,7 @@ type Cache struct {
 	KeepsNamed  atomic.Bool   // the leader grants leases again on folders whose names the kernel has
 	LateDrops   atomic.Uint64 // counts leases that went back before their pages
 	names       kernelNames
+	walk        walk      // +checklocks:leases.Mu
 	KeptPages   KeptPages // +checklocks:leases.Mu
 }
 

@@ -214,6 +214,7 @@ func (k *Cache) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64)
 	}
 	now := k.life.Clock()
 	valid := min(l.Remaining(), nameTime)
+	walks := n.Cached && k.walk.step(now, folder, n.Attr.Ctime)
 	if k.hadTurn(folder, sharedQuiet) || l.Acquiring[folder] > 0 {
 		return 0 // a recall is likely, and would have to expire the name
 	}
@@ -221,9 +222,9 @@ func (k *Cache) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64)
 		// Two clients that change a folder at the same time may wait until one kernel has forgotten
 		// the names (ExpireNames). So the kernel gets no names where that is likely, and never for
 		// long.
-		// A starting program gets the names of an old folder at once, but no absent ones: it may be about to make them.
-		old := ino != 0 && n.Cached && n.Busy == 0 && k.leaderTime().Sub(n.Attr.Ctime.Time()) >= sharedQuiet
-		if now-n.QuietSince < int64(sharedQuiet) && !old {
+		// A starting program gets the names of a folder that stands still at once, but no absent ones: it may be about to make them.
+		still := ino != 0 && n.Cached && n.Busy == 0 && (walks || k.leaderTime().Sub(n.Attr.Ctime.Time()) >= sharedQuiet)
+		if now-n.QuietSince < int64(sharedQuiet) && !still {
 			return 0
 		}
 		valid = min(valid, nameTimeShared)
