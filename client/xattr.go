@@ -81,7 +81,7 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	}
 	attr, known := fs.cachedAttr(ino)
 	if !known {
-		if attr, known = fs.old.TopXattrs(ino); !known {
+		if attr, known = fs.old.FolderXattrs(ino); !known {
 			return nil, false
 		}
 	}

@@ -69,3 +69,24 @@ func TestPathsIntoASnapshotAreCachedUntilTheyChange(t *testing.T) {
 		u.want("stat in a removed snapshot", errorOf(u.fs.GetAttr(t.Context(), ino)), dfs.ESTALE)
 	})
 }
+
+func TestLookupInASnapshotSaysWhichAttributesAFolderLacks(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		dir := c.dataSet(t, 1, 1)[0]
+		u := user{t, "reader", c.Client()}
+		u.fs.SetInvalidator(&attrCache{})
+		set := u.find(dfs.RootIno, "set")
+		number := c.folderSnapshot(set, "s")
+		enter := func() dfs.Ino { return u.find(u.find(u.find(set, dfs.SnapshotsLongName), "s"), "0") }
+		old := enter()
+		before := u.fs.Stats().Asked
+		for _, name := range []string{dfs.XattrAccessACL, "user.a"} {
+			u.want(name, errorOf(u.fs.GetXattr(t.Context(), root, old, name)), dfs.ENODATA)
+		}
+		is(u, "calls", u.fs.Stats().Asked-before, 0)
+		c.removeSnapshot(number)
+		c.ok(u.fs.SetXattr(t.Context(), root, dir, "user.a", []byte("x"), 0))
+		c.folderSnapshot(set, "s")
+		c.ok(errorOf(u.fs.GetXattr(t.Context(), root, enter(), "user.a")))
+	})
+}

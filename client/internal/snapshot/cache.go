@@ -39,8 +39,9 @@ type Cache struct {
 
 	mu        sync.Mutex
 	asked     time.Time
-	visits    []visit    // the newest first
-	entrances []entrance // the same
+	visits    []visit      // the newest first
+	entrances []entrance   // the same
+	folders   []seenFolder // the same
 	walks     walks
 }
 
@@ -105,6 +106,7 @@ func (c *Cache) Serves(ino dfs.Ino) bool {
 // the slot of a removed one.
 func (c *Cache) Admit(a *dfs.Attr) error {
 	if !c.Serves(a.Ino) {
+		c.noteFolder(a)
 		return nil
 	}
 	if c.topSnapshot.CompareAndSwap(0, a.Change); c.topSnapshot.Load() != a.Change {
@@ -114,15 +116,6 @@ func (c *Cache) Admit(a *dfs.Attr) error {
 		c.topAttr.Store(new(*a))
 	}
 	return nil
-}
-
-// TopXattrs returns attributes that say which extended attributes the served folder has. Its mode may be old. The kernel
-// asks for the ACL of a mount's root at each path.
-func (c *Cache) TopXattrs(ino dfs.Ino) (attr dfs.Attr, known bool) {
-	if a := c.topAttr.Load(); a != nil && a.Ino == ino && c.Lease(ino) != 0 {
-		return *a, true
-	}
-	return attr, false
 }
 
 // Lease names the valid lease on the snapshot of an inode; 0: there is none.
@@ -185,6 +178,7 @@ func (c *Cache) mayAsk() bool {
 
 // Put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
 func (c *Cache) Put(under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	c.noteFolder(&attr)
 	if under == 0 || attr.IsDir() || c.Admit(&attr) != nil {
 		return
 	}
