@@ -38,3 +38,13 @@ func TestCancelledReadReturnsNoBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestOneStallDoesNotOpenTheWindow(t *testing.T) {
+	var f flow
+	now := time.Now()
+	f.fetched(dfs.RecordBytes, now.Add(-time.Millisecond), now)
+	f.waited(time.Second, now)
+	if cover := time.Duration(f.cover.Load()); cover == 0 || cover > f.horizon()/8 {
+		t.Errorf("read-ahead covers %v of %v", cover, f.horizon())
+	}
+}

@@ -19,6 +19,7 @@ const (
 	horizonFactor = 32
 	horizonMax    = 250 * time.Millisecond
 	waitHorizons  = 8           // a wait counts for so long
+	waitDelays    = 3           // and as so many delays at most: one stall of a busy machine says nothing about the window
 	delayRise     = 256         // fetches until the delay has followed slower servers
 	readerIdle    = time.Second // then a reader leaves its part of the cache to the others
 )
@@ -58,7 +59,7 @@ func (f *flow) horizon() time.Duration {
 func (f *flow) waited(d time.Duration, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.waitedLocked(d, now)
+	f.waitedLocked(min(d, waitDelays*time.Duration(f.delay.Load())), now)
 }
 
 // +checklocks:f.mu
