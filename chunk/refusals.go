@@ -36,6 +36,11 @@ func (r *refusals) note(now time.Time) {
 	r.latest.Store(true)
 }
 
+// within reports whether a write has failed in the last time.
+func (r *refusals) within(d time.Duration) bool {
+	return time.Duration(time.Now().UnixNano()-r.last.Load()).Abs() < d
+}
+
 // steady reports whether appends keep failing.
 func (r *refusals) steady(now time.Time) bool {
 	last := r.last.Load()

@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -67,6 +68,25 @@ func (p *spread) leastBusyLocked(volumes []*volume, next *volume, total int64) *
 	return next
 }
 
+// fit reports whether a disk is likely to take a whole chunk at once.
+func (v *volume) fit() bool {
+	_, _, busy := v.fs.Longest(time.Now())
+	return v.works() && v.spare() >= dfs.ChunkBytes && busy < stalledAfter && !v.refusals.within(stalledAfter)
+}
+
+// ForWriter returns what a writer must hear of a failed append. ENOSPC would say that the whole server is full. While another
+// disk has room, only the chunk is at its end. But if several refuse despite their free space, the writer must not try them all.
+func (s *Store) ForWriter(err error) error {
+	if !errors.Is(err, dfs.ENOSPC) || len(s.volumes) == 1 {
+		return err
+	}
+	refusing := slices.DeleteFunc(slices.Clone(s.volumes), func(v *volume) bool { return !v.refusals.within(refusalsApart) })
+	if len(refusing) > 1 || !slices.ContainsFunc(s.volumes, (*volume).fit) {
+		return err
+	}
+	return fmt.Errorf("%v; a new chunk goes to another disk: %w", err, dfs.ESTALE)
+}
+
 // choose returns the data folder for a new chunk.
 func (p *spread) choose(volumes []*volume) (*volume, error) {
 	p.mu.Lock()
@@ -78,9 +98,8 @@ func (p *spread) choose(volumes []*volume) (*volume, error) {
 	var roomy []*volume
 	var total int64
 	maps.DeleteFunc(p.streams, func(_ dfs.ChunkID, s streaming) bool { return time.Since(s.at) >= streamIdle })
-	stalled := func(v *volume) bool { _, _, d := v.fs.Longest(time.Now()); return d >= stalledAfter }
-	if brisk := slices.DeleteFunc(slices.Clone(volumes), stalled); slices.ContainsFunc(brisk, func(v *volume) bool { return v.works() && v.spare() >= dfs.ChunkBytes }) {
-		volumes = brisk
+	if fit := slices.DeleteFunc(slices.Clone(volumes), func(v *volume) bool { return !v.fit() }); len(fit) > 0 {
+		volumes = fit
 	}
 	for _, v := range volumes {
 		if !v.works() {

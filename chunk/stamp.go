@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	iofs "io/fs"
+	"maps"
 	"os"
 	"path"
+	"slices"
 	"time"
 
 	"dfs/internal/disk"
@@ -29,7 +31,7 @@ func (s *Store) restamp(v *volume, replaced func()) {
 		found := binary.LittleEndian.Uint64(b)
 		other = found != v.stamp && found == ^binary.LittleEndian.Uint64(b[8:])
 	}
-	if other = other && v.stamp != 0; v.replaced.Swap(other) != other && other {
+	if other = v.stamp != 0 && (other || s.lacksFiles(v)); v.replaced.Swap(other) != other && other {
 		s.logger.Error("data folder was emptied, unmounted or rolled back while in use", "dir", v.dir)
 	}
 	if other {
@@ -47,4 +49,22 @@ func (s *Store) restamp(v *volume, replaced func()) {
 	if _, err := f.WriteAt(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, v.stamp), ^v.stamp), 0); err != nil {
 		v.stamp = 0
 	}
+}
+
+// lacksFiles reports whether the folders of the fragments are gone. It also closes the removed files of open chunks, which would
+// go on taking appends that no restart finds.
+func (s *Store) lacksFiles(v *volume) bool {
+	s.mu.RLock()
+	held := slices.Collect(maps.Values(s.fragments))
+	s.mu.RUnlock()
+	gone := func(name string) bool { _, err := v.fs.Stat(name); return isNotExist(err) }
+	for _, c := range held {
+		c.mu.Lock()
+		open := c.volume == v && !c.sealed
+		c.mu.Unlock()
+		if open && s.files.holds(c) && gone(c.path()) {
+			s.files.forget(c)
+		}
+	}
+	return gone(v.shardPath(0))
 }

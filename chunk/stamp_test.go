@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/chunk"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
@@ -18,6 +19,7 @@ func TestStoreNoticesAFolderThatChangesUnderIt(t *testing.T) {
 	}{
 		"rolled back": {func(m disk.FS, old []byte) error { return disk.WriteFile(m, "/a/stamp", old) }, true, true},
 		"emptied":     {func(m disk.FS, _ []byte) error { return errors.Join(disk.RemoveAll(m, "/a"), m.MkdirAll("/a")) }, true, false},
+		"no chunks":   {func(m disk.FS, _ []byte) error { return disk.RemoveAll(m, "/a/chunks") }, true, true},
 		"flipped bit": {func(m disk.FS, old []byte) error { old[0] ^= 1; return disk.WriteFile(m, "/a/stamp", old) }, false, false},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
@@ -35,4 +37,19 @@ func TestStoreNoticesAFolderThatChangesUnderIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRemovedFileTakesNoFurtherAppends(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		m := disk.NewMem()
+		s, r := open(t, m, chunk.Config{}), testRecord(1, 1, dfs.FirstRecord, 100)
+		time.Sleep(6 * time.Second)
+		end := appendOK(t, s, r)
+		if err := errors.Join(disk.RemoveAll(m, "/data/chunks"), m.MkdirAll("/data/chunks/00")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		_, err := s.Append(testRecord(2, 1, end, 100))
+		wantErrno(t, err, dfs.EIO)
+	})
 }

@@ -151,7 +151,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 		}
 		r.Release = free
 		submit(r, func(end uint32, err error) {
-			errno, text := verdict(err)
+			errno, text := verdict(s.store.ForWriter(err))
 			st.reply(&chunkpb.AppendReply{Id: req.Id, Errno: errno, Error: text, End: end, DiskNanos: int64(time.Since(began))})
 		})
 		return
@@ -178,7 +178,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 			r.End, r.DiskNanos = end, int64(time.Since(began))
 			if err != nil { // an error of this server comes first
 				r.Failed = 0
-				r.Errno, r.Error = verdict(err)
+				r.Errno, r.Error = verdict(s.store.ForWriter(err))
 			}
 		}, req.Id, st.reply)
 	})

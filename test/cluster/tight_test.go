@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"dfs/internal/disk"
 	"dfs/proto/adminpb"
 
 	"dfs"
@@ -223,5 +226,19 @@ func TestSyncReportsWhatTheLastCloseHasGivenUp(t *testing.T) {
 			}
 			f.Release()
 		}
+	})
+}
+
+func TestFullDiskIsNoFullServer(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		f := a.file(dfs.RootIno, "f")
+		defer f.Release()
+		a.syncs(f, []byte{1}, 0)
+		for _, s := range c.chunks {
+			open, _ := s.server.Store().Stat(slices.Max(s.server.Store().Chunks()))
+			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpWrite, Path: path.Base(open.Dir) + "/chunks/*/*", Err: syscall.ENOSPC})
+		}
+		a.syncs(f, []byte{2}, 1)
 	})
 }
