@@ -88,13 +88,9 @@ func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
 	today, top := *v.today, v.Root()
 	v.today, v.within = nil, 0
 	g.then = Version{folder, v}
-	last, err := today.Latest(folder.Ino)
-	if last.Inode == nil {
-		last = g.then
-	}
-	g.later = []Version{last}
+	g.later, err = today.Later(g.then)
 	then, thenErr := g.then.Ancestors(top, v.Framed)
-	now, nowErr := last.Ancestors(top, today.Latest)
+	now, nowErr := g.later[0].Ancestors(top, today.Latest)
 	n := 0
 	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
 		n++
@@ -106,8 +102,9 @@ func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
 	for n--; n >= 0; n-- {
 		g.common = append(g.common, [2]Version{then[n], now[n]})
 	}
-	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
-		err = cmp.Or(err, g.addHeirs(today, top, then))
+	for _, heir := range g.later[1:] {
+		place, placeErr := heir.Ancestors(top, today.Latest)
+		g.aside, err = append(g.aside, slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(then) })...), cmp.Or(err, placeErr)
 	}
 	return g, cmp.Or(err, thenErr, nowErr)
 }

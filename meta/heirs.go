@@ -36,9 +36,9 @@ func (tx *tx) dropHeir(in *row.Inode) error {
 	return tx.t.Delete(in.HeirKey())
 }
 
-// HeirsOf lists the later folders of a family that are not freed. Numbers of inodes rise with each restore.
+// heirsOf lists the later folders of a family that are not freed. Numbers of inodes rise with each restore.
 // A mount has taken its numbers in advance, so the copies of mv go by their births.
-func (v View) HeirsOf(folder *row.Inode) (heirs []Version, err error) {
+func (v View) heirsOf(folder *row.Inode) (heirs []Version, err error) {
 	family := uint64(folder.Family())
 	err = v.Rows.Scan(row.AreaKey(row.TableHeir, family), row.AreaKey(row.TableHeir, family+1), func(k, _ []byte) (bool, error) {
 		in, err := v.InodeRow(dfs.Ino(row.Number(k, 2)))
@@ -50,19 +50,23 @@ func (v View) HeirsOf(folder *row.Inode) (heirs []Version, err error) {
 	return heirs, err
 }
 
-// addHeirs adds the heirs of a removed folder to its gates, and the folders that they have moved into. above has the folders
-// above the old one.
-func (g *gates) addHeirs(today View, top dfs.Ino, above []Version) error {
-	heirs, err := today.HeirsOf(g.then.Inode)
-	for _, heir := range heirs {
-		if last := g.later[0]; heir.Nlink == 0 && last.Nlink == 0 && heir.Ctime.Compare(last.Ctime) < 0 {
-			continue // it was gone first, as the copy of an mv that has failed
-		}
-		place, placeErr := heir.Ancestors(top, today.Latest)
-		g.aside = append(g.aside, slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(above) })...)
-		g.later, err = append(g.later, heir), cmp.Or(err, placeErr)
+// Later lists the last version of an old folder, and then its heirs if it is removed. They also count if it is back from the trash
+// after an mv, since that may have been for a single file.
+func (v View) Later(old Version) ([]Version, error) {
+	last, err := v.Latest(old.Ino)
+	if last.Inode == nil {
+		last = old
 	}
-	return err
+	t, trailErr := v.Trail(old.Ino)
+	gone := t.MovedAway(old.Rows.SnapshotNumber)
+	if err = cmp.Or(err, trailErr); err != nil || gone == 0 && last.Nlink > 0 && last.Rows.SnapshotNumber == 0 {
+		return []Version{last}, err
+	} else if gone == 0 && last.Nlink == 0 {
+		gone = last.Ctime.Time().UnixNano()
+	}
+	heirs, err := v.heirsOf(old.Inode)
+	failed := func(heir Version) bool { return heir.Nlink == 0 && heir.Ctime.Time().UnixNano() < gone } // the copy of an mv was gone first
+	return append([]Version{last}, slices.DeleteFunc(heirs, failed)...), err
 }
 
 // isAmong reports whether a list has the folder, or one of its family.

@@ -97,9 +97,8 @@ func (tx *tx) takeMoved(dir *row.Inode, name string) (dfs.Ino, error) {
 // movedFromTrash returns the entry with a name in a removed folder, if mv is taking that folder out of the trash as heir.
 func (tx *tx) movedFromTrash(removed, heir *row.Inode, name string) (dfs.Ino, error) {
 	entry, entryErr := tx.v.TrashRow(removed.Trashed, removed.Ino)
-	e, readErr := tx.v.Entry(TrailTable, uint64(removed.Ino))
-	t, err := trail.Decode(e.Value)
-	if err = cmp.Or(entryErr, readErr, err); err != nil || !slices.ContainsFunc(t.Heirs, func(p trail.Place) bool {
+	t, err := tx.v.Trail(removed.Ino)
+	if err = cmp.Or(entryErr, err); err != nil || !slices.ContainsFunc(t.Heirs, func(p trail.Place) bool {
 		return p.Folder == heir.Ino && p.Name == trail.Moved && p.At.Nanos > entry.Time.Time().UnixNano()
 	}) {
 		return 0, FailureOf(err)

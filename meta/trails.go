@@ -13,6 +13,13 @@ import (
 // birthSkew is by how many seconds the clock of a file's maker may be ahead of the leader's.
 const birthSkew = 60
 
+// Trail reads the trail of an inode.
+func (v View) Trail(ino dfs.Ino) (trail.Trail, error) {
+	e, readErr := v.Entry(TrailTable, uint64(ino))
+	t, err := trail.Decode(e.Value)
+	return t, cmp.Or(readErr, err)
+}
+
 // changeTrail stores the trail of an inode if change returns true.
 func (tx *tx) changeTrail(in *row.Inode, change func(t *trail.Trail, exists bool) (bool, error)) error {
 	if tx.memo.level < TrustLevel || tx.memo.Newest() == 0 && tx.memo.Rules&dfs.RuleTrash == 0 {
@@ -122,10 +129,8 @@ func (tx *tx) noteOrigin(heir, old, dir *row.Inode, name string, guessed bool) e
 		return nil
 	}
 	return tx.changeTrail(heir, func(t *trail.Trail, _ bool) (bool, error) {
-		e, readErr := tx.v.Entry(TrailTable, uint64(old.Ino))
-		before, err := trail.Decode(e.Value)
-		t.Origin, t.Guessed = cmp.Or(before.Origin, old.Ino), before.Guessed || guessed
-		if err = cmp.Or(readErr, err); err != nil {
+		before, err := tx.v.Trail(old.Ino)
+		if t.Origin, t.Guessed = cmp.Or(before.Origin, old.Ino), before.Guessed || guessed; err != nil {
 			return false, err
 		}
 		return tx.addPlace(t, dir, name)

@@ -11,7 +11,6 @@ import (
 	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/row"
-	"dfs/meta/trail"
 	"dfs/object"
 )
 
@@ -163,9 +162,8 @@ func changedAside(v meta.View, snapshot uint64, top string) (string, error) {
 // onlyCopy finds Plan.Only. A restored file counts as its original.
 func (p *planner) onlyCopy() (name string, err error) {
 	origin := func(ino dfs.Ino) dfs.Ino {
-		e, readErr := p.now.Entry(meta.TrailTable, uint64(ino))
-		t, decodeErr := trail.Decode(e.Value)
-		err = cmp.Or(err, readErr, decodeErr)
+		t, failure := p.now.Trail(ino)
+		err = cmp.Or(err, failure)
 		return cmp.Or(t.Origin, ino)
 	}
 	purged := map[dfs.Ino]bool{}
@@ -234,7 +232,7 @@ func (p *planner) find(snapshot uint64, at meta.Target) (d Difference, err error
 		up = path.Dir(up)
 		old, _ := p.now.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: up[1:]}) // the snapshot may lack it
 		now, err := p.now.Walk(dfs.RootIno, up)
-		if err = cmp.Or(err, p.noteOther(&old, &now, up)); err != nil {
+		if err = cmp.Or(err, p.noteAbove(&old, &now, up)); err != nil {
 			return d, err
 		}
 	}
@@ -258,7 +256,7 @@ func (p *planner) find(snapshot uint64, at meta.Target) (d Difference, err error
 			if p.raised = 0; old.Layout != d.New.Layout {
 				p.raised = d.New.Layout.Parity()
 			}
-			d.area, err = d.New.Area, p.noteOther(&old, d.New, at.Prefix(i).Path())
+			d.area, err = d.New.Area, p.noteAbove(&old, d.New, at.Prefix(i).Path())
 		} else if err = p.growth.Move(p.now, row.Charge{}, chargeIn(&old, d.area)); err != nil {
 			return d, err
 		} else {
@@ -393,23 +391,37 @@ func (p *planner) noteReopened(old, now *dfs.Attr, same bool, name string) error
 	return err
 }
 
-// restrictedSince reports whether the last version of an old folder, or an heir, may keep out a user whom it admitted.
+// restrictedSince reports whether a later version of an old folder, or its new place, may keep out a user whom it admitted.
 func restrictedSince(v, then meta.View, folder dfs.Ino) (bool, error) {
-	old, oldErr := then.InodeRow(folder)
-	last, err := v.Latest(folder)
-	if old == nil || last.Inode == nil {
-		return false, cmp.Or(oldErr, err)
+	in, err := then.InodeRow(folder)
+	if in == nil {
+		return false, err
 	}
-	var heirs []meta.Version
-	if last.Nlink == 0 || last.Rows.SnapshotNumber != 0 {
-		heirs, err = v.HeirsOf(old)
-	}
-	for _, later := range append(heirs, last) {
-		if closed, err := (meta.Version{Inode: old, Rows: then}).Closes(later); closed || err != nil {
+	old := meta.Version{Inode: in, Rows: then}
+	list, err := v.Later(old)
+	for _, later := range list {
+		if closed, err := old.Closes(later); closed || err != nil {
 			return closed, err
+		}
+		if later.Parent != old.Parent {
+			if above, err := v.Hiding(later.Inode); len(above) > 0 || err != nil {
+				return true, err
+			}
 		}
 	}
 	return false, err
+}
+
+// noteAbove is noteOther for a folder above the target. A restriction of the old one does not protect what comes back into another.
+func (p *planner) noteAbove(old, now *dfs.Attr, name string) (err error) {
+	closed := false
+	if old.IsDir() && old.Ino != now.Ino {
+		closed, err = restrictedSince(p.now, p.then, old.Ino)
+	}
+	if closed {
+		p.note("%s was restricted or given away after the snapshot, and is another folder today (mode %04o): check who may enter it", name, now.Mode&meta.ModePerm)
+	}
+	return cmp.Or(err, p.noteOther(old, now, name))
 }
 
 // lostBy notes what a folder lacks that comes back as a new inode.

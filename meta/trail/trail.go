@@ -76,6 +76,17 @@ func (t *Trail) listFor(p Place) *[]Place {
 	return &t.Places
 }
 
+// MovedAway returns when a folder that mv has copied first lost its name, after a snapshot; 0 if it has not.
+func (t *Trail) MovedAway(snapshot uint64) (nanos int64) {
+	copied := slices.IndexFunc(t.Heirs, func(p Place) bool { return p.Name == Moved })
+	for _, p := range t.Places {
+		if copied >= 0 && p.At.Nanos >= t.Heirs[copied].At.Nanos && p.At.Snapshot >= snapshot {
+			return p.At.Nanos
+		}
+	}
+	return 0
+}
+
 // Drop removes names of a folder.
 func (t *Trail) Drop(folder dfs.Ino, names ...string) {
 	is := func(p Place) bool { return p.Folder == folder && slices.Contains(names, p.Name) }

@@ -18,7 +18,7 @@ func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 	h := newHistory(t)
 	old := h.mount(t).dir + "/.dfs-snapshots/s/"
 	h.run(0, `dfs trash set . off; mkdir -m700 private; mkdir open; dfs quota set private 1G; dfs quota set open 1G
-		for d in hidden shown stays filled p/restored; do mkdir -p $d/sub; echo old | tee $d/f $d/sub/f; done; dfs snapshot create s`)
+		for d in hidden shown stays filled back p/restored; do mkdir -p $d/sub; echo old | tee $d/f $d/sub/f; done; dfs snapshot create s`)
 	closed := func(path string) string { return "cat " + old + path + " 2>&1 | grep denied" }
 	for _, step := range [][2]string{
 		{"mv hidden private", closed("hidden/f")},
@@ -35,6 +35,10 @@ func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 	const reopens = "; dfs snapshot restore p --at s --dry-run 2>&1 | grep 'p/restored.* was restricted'"
 	h.run(0, "mv p/restored p/aside"+reopens, "mkdir p/restored"+reopens, "rmdir p/restored; mv p/aside p/restored",
 		"mkdir gone; dfs snapshot create t; chmod 700 gone; rmdir gone; dfs snapshot restore gone --at t --dry-run 2>&1 | grep 'was restricted'")
+	h.run(0, "dfs snapshot restore hidden --at s --dry-run 2>&1 | grep 'hidden was restricted'",
+		"mv filled aside; mkdir filled; dfs snapshot restore filled/sub --at s --dry-run 2>&1 | grep 'filled was restricted'",
+		"dfs trash set . 1d --all; mv back private; dfs trash restore back/f --yes; dfs snapshot create u")
+	h.run(1002, closed("back/f"), "cat "+old+"../u/back/f")
 	h.do(t, "check")
 }
 
