@@ -113,7 +113,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 		}
 		f.Held = slices.DeleteFunc(f.Held, func(l dfs.Lock) bool { return !open[l.File] })
 		group.Go(func() error {
-			if !fs.locks.Relock(ctx, ino, f.Held, f.Heir) && len(f.Held) > 0 {
+			if !fs.locks.Relock(ctx, ino, f.Held, f.Moved, f.Heir) && len(f.Held) > 0 {
 				f.Flags |= journal.FileLostLocks
 			}
 			return nil

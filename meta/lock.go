@@ -98,10 +98,10 @@ func (o *PutLocks) apply(tx *tx) (Reply, error) {
 			mine = mine.Set(l)
 		}
 	}
-	if len(mine) > 0 {
-		if _, err := tx.stale(o.Ino); err != nil {
-			return Reply{}, err
-		}
+	if len(mine) == 0 {
+		return Reply{}, tx.putLocks(o.Ino, nil)
+	} else if _, err := tx.stale(o.Ino); err != nil {
+		return Reply{}, err
 	}
 	err := tx.v.locks(o.Ino, func(session dfs.SessionID, ls dfs.Locks) error {
 		for _, l := range mine {

@@ -9,6 +9,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // Inherit gives the heir of a session shared leases on those folders that the session has leases on. A change by
@@ -149,13 +150,14 @@ func (t *Table) Sustain(id dfs.SessionID) {
 const (
 	lockMovesMax = 256  // files
 	entryLocks   = 4096 // after so many locks, the next file begins another entry of the log
+	repliedLocks = 16   // the reply has the locks of a file with at most so many
 )
 
 // Move gives locks of a session to its heir. One entry of the log takes and gives them, so they are free under no leader.
-// It reports false if one of the sessions has ended.
-func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
+// Moved is false if one of the sessions has ended.
+func (q *Locks) Move(req *metapb.CloseSessionRequest) (out *metapb.CloseSessionReply, err error) {
 	if err := group.Bound("locks", len(req.Locks), lockMovesMax); err != nil {
-		return false, err
+		return nil, err
 	}
 	g, from, heir := q.term.Group(), dfs.SessionID(req.Session), dfs.SessionID(req.Heir)
 	for _, m := range req.Locks {
@@ -164,7 +166,7 @@ func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
 	}
 	var entries [][]meta.Command
 	err = q.term.Read(func(v meta.View) (err error) {
-		entries = nil
+		entries, out = nil, &metapb.CloseSessionReply{}
 		locks := entryLocks
 		for _, m := range req.Locks {
 			ino := dfs.Ino(m.Ino)
@@ -176,22 +178,28 @@ func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
 				if locks >= entryLocks {
 					entries, locks = append(entries, nil), 0
 				}
-				locks += len(held)
+				if locks += len(held); len(held) <= repliedLocks {
+					put := &metapb.PutLocks{Ino: m.Ino}
+					for _, l := range held {
+						put.Locks = append(put.Locks, rpc.LockToProto(l))
+					}
+					out.Locks = append(out.Locks, put)
+				}
 				entries[len(entries)-1] = append(entries[len(entries)-1],
 					meta.Command{Time: g.Now(), Session: from, Seq: m.Seq, Acked: req.Locks[0].Seq, Op: &meta.PutLocks{Ino: ino}},
 					meta.Command{Time: g.Now(), Session: heir, Seq: m.HeirSeq, Acked: req.HeirAcked, Op: &meta.PutLocks{Ino: ino, Locks: held}})
 			}
 		}
-		_, moved, err = v.Session(from)
+		_, out.Moved, err = v.Session(from)
 		return err
 	})
-	if err != nil || !moved {
-		return false, err
+	if err != nil || !out.Moved {
+		return out, err
 	}
 	for i := 0; i < len(entries) && err == nil; i++ {
 		var replies []meta.Reply
 		replies, err = g.Node().ProposeIn(q.term.Context(), q.term.Number(), entries[i])
-		moved = moved && !slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Expired || r.Duplicate || r.Errno != dfs.OK })
+		out.Moved = out.Moved && !slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Expired || r.Duplicate || r.Errno != dfs.OK })
 	}
-	return moved, g.Failure(err)
+	return out, g.Failure(err)
 }

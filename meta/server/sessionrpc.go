@@ -192,8 +192,7 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 			return &metapb.CloseSessionReply{}, nil
 		}
 		l.leases.Sustain(id)
-		moved, err := l.locks.Move(req)
-		return &metapb.CloseSessionReply{Moved: moved}, err
+		return l.locks.Move(req)
 	}
 	if err := group.Bound("files", len(req.Files), lease.PerSessionMax); err != nil {
 		return nil, err

@@ -2801,6 +2801,7 @@ type CloseSessionReply struct {
 	NoHeir        bool                   `protobuf:"varint,1,opt,name=no_heir,json=noHeir,proto3" json:"no_heir,omitempty"` // one of the two sessions is not attached to this leader: nothing has changed
 	Moved         bool                   `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`                 // the heir has the locks, and they were never free
 	Leases        []*Lease               `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`                // of the heir on the files of the request, with attributes
+	Locks         []*PutLocks            `protobuf:"bytes,5,rep,name=locks,proto3" json:"locks,omitempty"`                  // those that have moved, of the files that have only a few
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2852,6 +2853,13 @@ func (x *CloseSessionReply) GetMoved() bool {
 func (x *CloseSessionReply) GetLeases() []*Lease {
 	if x != nil {
 		return x.Leases
+	}
+	return nil
+}
+
+func (x *CloseSessionReply) GetLocks() []*PutLocks {
+	if x != nil {
+		return x.Locks
 	}
 	return nil
 }
@@ -9571,11 +9579,12 @@ const file_meta_proto_rawDesc = "" +
 	"\bLockMove\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x19\n" +
-	"\bheir_seq\x18\x03 \x01(\x04R\aheirSeq\"t\n" +
+	"\bheir_seq\x18\x03 \x01(\x04R\aheirSeq\"\xa1\x01\n" +
 	"\x11CloseSessionReply\x12\x17\n" +
 	"\ano_heir\x18\x01 \x01(\bR\x06noHeir\x12\x14\n" +
 	"\x05moved\x18\x03 \x01(\bR\x05moved\x12*\n" +
-	"\x06leases\x18\x04 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leasesJ\x04\b\x02\x10\x03\"\xab\x01\n" +
+	"\x06leases\x18\x04 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12+\n" +
+	"\x05locks\x18\x05 \x03(\v2\x15.dfs.meta.v1.PutLocksR\x05locksJ\x04\b\x02\x10\x03\"\xab\x01\n" +
 	"\rMutateRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
@@ -10293,172 +10302,173 @@ var file_meta_proto_depIdxs = []int32{
 	36,  // 20: dfs.meta.v1.CloseSessionRequest.locks:type_name -> dfs.meta.v1.LockMove
 	35,  // 21: dfs.meta.v1.CloseSessionRequest.reclaim:type_name -> dfs.meta.v1.Reclaim
 	9,   // 22: dfs.meta.v1.CloseSessionReply.leases:type_name -> dfs.meta.v1.Lease
-	40,  // 23: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	42,  // 24: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	9,   // 25: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 26: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 27: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	43,  // 28: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	44,  // 29: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	45,  // 30: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	46,  // 31: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	47,  // 32: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	48,  // 33: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	49,  // 34: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	50,  // 35: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	51,  // 36: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	60,  // 37: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	61,  // 38: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	55,  // 39: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	56,  // 40: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	57,  // 41: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	58,  // 42: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	59,  // 43: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	41,  // 44: dfs.meta.v1.Mutation.premises:type_name -> dfs.meta.v1.Premise
-	4,   // 45: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 46: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 47: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	3,   // 48: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	3,   // 49: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	52,  // 50: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	53,  // 51: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	6,   // 52: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 53: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	3,   // 54: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	6,   // 55: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	54,  // 56: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 57: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	3,   // 58: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	5,   // 59: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 60: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 61: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	6,   // 62: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 63: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
-	4,   // 64: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	66,  // 65: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	9,   // 66: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	123, // 67: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	73,  // 68: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	5,   // 69: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 70: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 71: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 72: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 73: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 74: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 75: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	73,  // 76: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	9,   // 77: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 78: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 79: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 80: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	76,  // 81: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	4,   // 82: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 83: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 84: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 85: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 86: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 87: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 88: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	54,  // 89: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 90: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 91: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	93,  // 92: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	95,  // 93: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	124, // 94: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	93,  // 95: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	106, // 96: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	108, // 97: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	112, // 98: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	126, // 99: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	127, // 100: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 101: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 102: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 103: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	108, // 104: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	125, // 105: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	125, // 106: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	108, // 107: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 108: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 109: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 110: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	38,  // 111: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 112: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 113: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 114: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	62,  // 115: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	64,  // 116: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	67,  // 117: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	69,  // 118: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	71,  // 119: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	74,  // 120: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	77,  // 121: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	79,  // 122: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	81,  // 123: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	91,  // 124: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	85,  // 125: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	87,  // 126: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	89,  // 127: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	83,  // 128: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 129: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 130: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 131: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 132: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	96,  // 133: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	98,  // 134: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	100, // 135: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	102, // 136: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	103, // 137: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	105, // 138: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	109, // 139: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	111, // 140: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 141: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	117, // 142: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	119, // 143: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	114, // 144: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	115, // 145: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 146: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 147: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	37,  // 148: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	39,  // 149: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 150: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 151: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	65,  // 152: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	63,  // 153: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	65,  // 154: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	68,  // 155: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	70,  // 156: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	72,  // 157: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	75,  // 158: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	78,  // 159: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	80,  // 160: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	82,  // 161: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	92,  // 162: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	86,  // 163: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	88,  // 164: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	90,  // 165: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	84,  // 166: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 167: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 168: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 169: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 170: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	97,  // 171: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	99,  // 172: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	101, // 173: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	94,  // 174: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	104, // 175: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	107, // 176: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	110, // 177: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	113, // 178: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 179: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	118, // 180: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	120, // 181: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	116, // 182: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	116, // 183: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	146, // [146:184] is the sub-list for method output_type
-	108, // [108:146] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	56,  // 23: dfs.meta.v1.CloseSessionReply.locks:type_name -> dfs.meta.v1.PutLocks
+	40,  // 24: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	42,  // 25: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	9,   // 26: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 27: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 28: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	43,  // 29: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	44,  // 30: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	45,  // 31: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	46,  // 32: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	47,  // 33: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	48,  // 34: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	49,  // 35: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	50,  // 36: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	51,  // 37: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	60,  // 38: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	61,  // 39: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	55,  // 40: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	56,  // 41: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	57,  // 42: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	58,  // 43: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	59,  // 44: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	41,  // 45: dfs.meta.v1.Mutation.premises:type_name -> dfs.meta.v1.Premise
+	4,   // 46: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 47: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 48: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 49: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 50: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	52,  // 51: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	53,  // 52: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 53: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 54: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 55: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 56: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	54,  // 57: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 58: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 59: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 60: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 61: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 62: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 63: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 64: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 65: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	66,  // 66: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 67: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	123, // 68: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	73,  // 69: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 70: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 71: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 72: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 73: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 74: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 75: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 76: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	73,  // 77: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 78: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 79: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 80: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 81: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	76,  // 82: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 83: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 84: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 85: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 86: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 87: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 88: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 89: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	54,  // 90: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 91: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 92: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	93,  // 93: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	95,  // 94: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	124, // 95: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	93,  // 96: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	106, // 97: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	108, // 98: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	112, // 99: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	126, // 100: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	127, // 101: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 102: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 103: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 104: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	108, // 105: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	125, // 106: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	125, // 107: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	108, // 108: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 109: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 110: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 111: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	38,  // 112: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 113: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 114: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 115: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	62,  // 116: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	64,  // 117: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	67,  // 118: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	69,  // 119: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	71,  // 120: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	74,  // 121: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	77,  // 122: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	79,  // 123: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	81,  // 124: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	91,  // 125: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	85,  // 126: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	87,  // 127: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	89,  // 128: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	83,  // 129: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 130: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 131: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 132: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 133: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	96,  // 134: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	98,  // 135: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	100, // 136: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	102, // 137: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	103, // 138: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	105, // 139: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	109, // 140: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	111, // 141: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 142: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	117, // 143: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	119, // 144: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	114, // 145: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	115, // 146: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 147: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 148: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	37,  // 149: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	39,  // 150: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 151: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 152: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	65,  // 153: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	63,  // 154: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	65,  // 155: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	68,  // 156: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	70,  // 157: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	72,  // 158: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	75,  // 159: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	78,  // 160: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	80,  // 161: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	82,  // 162: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	92,  // 163: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	86,  // 164: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	88,  // 165: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	90,  // 166: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	84,  // 167: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 168: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 169: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 170: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 171: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	97,  // 172: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	99,  // 173: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	101, // 174: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	94,  // 175: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	104, // 176: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	107, // 177: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	110, // 178: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	113, // 179: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 180: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	118, // 181: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	120, // 182: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	116, // 183: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	116, // 184: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	147, // [147:185] is the sub-list for method output_type
+	109, // [109:147] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }

@@ -177,3 +177,24 @@ func TestLostChangeOfADeadProcessCostsOnlyItsOwnFile(t *testing.T) {
 		b.contents(other, []byte("new"))
 	})
 }
+
+func TestTakeoverMovesLocksInFewRequests(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		lock := dfs.Lock{Kind: dfs.LockFile, Type: dfs.LockAlone, Owner: 1, End: dfs.LockEnd}
+		var opens []client.Adopted
+		for i := range uint64(100) {
+			f := s.file(dfs.RootIno, fmt.Sprint(i))
+			f.SetHandle(i + 1)
+			c.ok(f.SetLock(t.Context(), lock, false))
+			opens = append(opens, client.Adopted{Ino: f.Ino(), Flags: oRDWR, Cred: root, Locked: true, Handle: i + 1})
+		}
+		before := c.Calls()
+		s.next(opens[1:])()
+		if n := c.Calls() - before; n > 150 {
+			t.Errorf("%d requests; only the opens need one each", n)
+		}
+		b.ok("the lock of a closed file", b.open(opens[0].Ino, oRDWR).SetLock(t.Context(), lock, false))
+		b.want("another one", b.open(opens[1].Ino, oRDWR).SetLock(t.Context(), lock, false), dfs.EAGAIN)
+	})
+}

@@ -25,6 +25,7 @@ type File struct {
 	undone   bool             // it has lost a change
 	Held     dfs.Locks
 	Heir     *session.Session // that has got the locks from the old one; nil: none has
+	Moved    dfs.Locks        // what the leader has for Heir; nil: unknown
 }
 
 // WasLocked reports whether programs have locked the file, even if they have unlocked it since.

@@ -100,8 +100,16 @@ func (e *Left) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.Ino
 	return e.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		reply, err := metapb.NewMetaClient(conn).CloseSession(ctx, req)
 		for _, ino := range inos {
+			e.Files[ino].Moved = nil // each move replaces the heir's locks, also one whose reply is lost
 			if f := e.Files[ino]; reply.GetMoved() && uint64(from) == cmp.Or(f.locks.Get(journal.LocksHolder), uint64(e.Session)) {
 				f.Heir = s
+			}
+		}
+		for _, put := range reply.GetLocks() {
+			if f := e.Files[dfs.Ino(put.Ino)]; f != nil && f.Heir == s && reply.Moved {
+				for _, l := range put.Locks {
+					f.Moved = append(f.Moved, rpc.LockFromProto(l))
+				}
 			}
 		}
 		return err

@@ -2,6 +2,7 @@ package locks
 
 import (
 	"context"
+	"slices"
 
 	"dfs"
 	"dfs/client/internal/queue"
@@ -55,8 +56,8 @@ func (fl *fileLocks) noteAs(j *journal.Journal, ino dfs.Ino, held dfs.Locks) {
 }
 
 // Relock takes over the locks of a file, and ends those that no program has any more. It reports whether no other client
-// can have had them. heir is the session that has got the locks; nil: none has.
-func (t *Table) Relock(ctx context.Context, ino dfs.Ino, held dfs.Locks, heir *session.Session) bool {
+// can have had them. heir is the session that has got the locks; nil: none has. moved is what it has got, if that is known.
+func (t *Table) Relock(ctx context.Context, ino dfs.Ino, held, moved dfs.Locks, heir *session.Session) bool {
 	l := t.leases
 	ctx, cancel := t.life.Bound(ctx)
 	defer cancel()
@@ -67,7 +68,7 @@ func (t *Table) Relock(ctx context.Context, ino dfs.Ino, held dfs.Locks, heir *s
 	}
 	defer fl.unlock()
 	ok := heir == t.link.Current.Load()
-	if ok {
+	if ok && (len(moved) == 0 || !slices.Equal(held, moved)) {
 		reply, err := t.link.Mutate(ctx, heir, putLocks(ino, held))
 		ok = err == nil && reply.Replies[0].Errno == 0
 	}
