@@ -34,7 +34,7 @@ const (
 	UnpackBytes = 4 << 20          // that are rewritten at once
 )
 
-var errNoSpace = fmt.Errorf("small files must be written again, apart from those outside their subvolume: %w", dfs.ENOSPC)
+var errNoSpace = fmt.Errorf("a change of subvolumes must first store the writes of mounts, and write small files again: %w", dfs.ENOSPC)
 
 // Keeper numbers what new areas contain, for one term.
 type Keeper struct {
@@ -55,6 +55,8 @@ type Keeper struct {
 
 	// Refuse says why a folder must get no border. Set it before the first request.
 	Refuse func(context.Context, dfs.Ino) error
+	// Full reports whether writers may be waiting for space. Set it before Run.
+	Full func() bool
 }
 
 // New returns the keeper of a term. certified reports whether certificates need the border of an area.
@@ -98,8 +100,8 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 	if err == nil && numbered {
 		numbered, err = k.confirm(ctx, folder)
 	}
-	if err == nil && was && !numbered && k.starved.Swap(false) {
-		err = status.Error(codes.FailedPrecondition, errNoSpace.Error()+": free some space, and run it again")
+	if err == nil && was && !numbered {
+		err = k.lack()
 	}
 	if err != nil || was || ending || removal != nil {
 		return true, numbered, err
@@ -137,6 +139,14 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 		err = status.Errorf(codes.InvalidArgument, "inode %d: %v: want a folder below the root", folder, r.Errno)
 	}
 	return false, false, k.group.Failure(err)
+}
+
+// lack reports once that the last attempt has found no space.
+func (k *Keeper) lack() error {
+	if !k.starved.Swap(false) {
+		return nil
+	}
+	return status.Error(codes.FailedPrecondition, errNoSpace.Error()+": free some space, and run it again")
 }
 
 // IsFolder reports whether an inode is a folder below the root.
@@ -192,7 +202,9 @@ func (k *Keeper) numberAreas() {
 				}
 				return err
 			})
-			if open {
+			if (open || ending) && k.Full() && !k.term.FlushBriefly(k.ctx) {
+				failure = errNoSpace // a recall would discard the writes that wait for space
+			} else if open {
 				failure = k.numberArea(folder)
 			} else if ending {
 				failure = k.emptyArea(folder)

@@ -28,6 +28,9 @@ func (k *Keeper) End(ctx context.Context, folder dfs.Ino) (done bool, err error)
 		}
 		return err
 	})
+	if err == nil && ending {
+		err = k.lack()
+	}
 	if err != nil || !is || needed {
 		return !ending, err
 	}

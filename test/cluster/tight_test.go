@@ -88,6 +88,10 @@ func TestNewSubvolumeSaysThatItLacksSpace(t *testing.T) {
 			return err
 		}
 		c.leaveOnAll(0)
+		waiting := a.file(dir, "waiting")
+		defer waiting.Release()
+		a.write(waiting, content(2, 30_000), 0)
+		time.Sleep(2 * time.Second)
 		c.Eventually("the refusal", func() error {
 			if said := fmt.Sprint(c.asks(setQuota)); !strings.Contains(said, "free some space") {
 				return errors.New(said)
@@ -96,6 +100,7 @@ func TestNewSubvolumeSaysThatItLacksSpace(t *testing.T) {
 		})
 		c.leaveOnAll(1 << 30)
 		c.Eventually("the quota", func() error { return c.asks(setQuota) })
+		a.ok("fsync", waiting.Fsync(t.Context(), false))
 	})
 }
 
