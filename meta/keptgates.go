@@ -29,7 +29,7 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 	})
 	if err == nil && !closed {
 		var above []Version
-		above, err = v.Hiding(in)
+		above, err = v.hiding(in)
 		closed = len(above) > 0
 	}
 	if err == nil && !closed && in.Hides {
@@ -71,9 +71,9 @@ func (v View) eachVersion(folder *row.Inode, fn func(old Version) (more bool, er
 	return err
 }
 
-// Hiding lists folders above a folder that has moved. The first is the highest one that is closed to some user, and is not
+// hiding lists folders above a folder that has moved. The first is the highest one that is closed to some user, and is not
 // above an earlier place too. The last is the nearest. The list is empty if the move has closed nothing.
-func (v View) Hiding(folder *row.Inode) ([]Version, error) {
+func (v View) hiding(folder *row.Inode) ([]Version, error) {
 	var places []Version
 	err := v.eachVersion(folder, func(old Version) (bool, error) {
 		if old.Parent != folder.Parent && !slices.ContainsFunc(places, func(p Version) bool { return p.Parent == old.Parent }) {
@@ -103,7 +103,7 @@ func (tx *tx) markHiding(in *row.Inode) error {
 	if !in.IsDir() || in.LastIn == 0 || tx.memo.level < areaLevel {
 		return nil
 	}
-	above, err := tx.v.Hiding(in)
+	above, err := tx.v.hiding(in)
 	for _, f := range above {
 		folder, err := tx.inode(f.Ino)
 		if err != nil {

@@ -114,8 +114,9 @@ func (k *Keeper) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 
 // ListTrash lists a page of a folder's trash.
 func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
-	rule, err := v.TrashRuleOf(folder)
-	if err != nil {
+	rule, ruleErr := v.TrashRuleOf(folder)
+	moved, err := query.ClosedByMove(v, folder.Real())
+	if err = cmp.Or(ruleErr, err); err != nil {
 		return nil, err
 	}
 	list, err := v.Trash(folder, cookie, duty.AnswerEntries)
@@ -124,8 +125,12 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 	for _, e := range list {
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
 			var rules meta.FolderRules
+			var movedItself int64
 			if attr.IsDir() {
-				if rules, err = v.RulesOf(e.Ino); err != nil {
+				if rules, err = v.RulesOf(e.Ino); err == nil {
+					movedItself, err = query.ClosedByMove(v, e.Ino)
+				}
+				if err != nil {
 					return nil, err
 				}
 			}
@@ -133,6 +138,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(), Replaced: e.Replaced,
 				Layout: uint32(attr.Layout), HasRules: rules != meta.FolderRules{} || attr.Flags&dfs.FlagOwnPolicy != 0,
+				ClosedByMove: e.Time.Time().UnixNano() <= max(moved, movedItself),
 			})
 		} else if err == nil && isMissed(v, &e) {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})

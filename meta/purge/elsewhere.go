@@ -58,6 +58,9 @@ func (s *search) noteStray(c *Copies, ino dfs.Ino, restored bool) error {
 // Path returns the other path. It may read all names, because a file does not know its own.
 func (x Stray) Path(v meta.View) (string, error) {
 	if t, absent := v.Trashed(x.Ino); absent == nil {
+		for above, absent := v.Trashed(t.Folder); absent == nil; above, absent = v.Trashed(t.Folder) {
+			t.Folder, t.Name = above.Folder, path.Join(above.Name, t.Name)
+		}
 		folder, err := v.Path(t.Folder)
 		return path.Join(folder, dfs.TrashLongName, t.Name), err
 	}

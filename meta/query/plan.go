@@ -391,27 +391,6 @@ func (p *planner) noteReopened(old, now *dfs.Attr, same bool, name string) error
 	return err
 }
 
-// restrictedSince reports whether a later version of an old folder, or its new place, may keep out a user whom it admitted.
-func restrictedSince(v, then meta.View, folder dfs.Ino) (bool, error) {
-	in, err := then.InodeRow(folder)
-	if in == nil {
-		return false, err
-	}
-	old := meta.Version{Inode: in, Rows: then}
-	list, err := v.Later(old)
-	for _, later := range list {
-		if closed, err := old.Closes(later); closed || err != nil {
-			return closed, err
-		}
-		if later.Parent != old.Parent {
-			if above, err := v.Hiding(later.Inode); len(above) > 0 || err != nil {
-				return true, err
-			}
-		}
-	}
-	return false, err
-}
-
 // noteAbove is noteOther for a folder above the target. A restriction of the old one does not protect what comes back into another.
 func (p *planner) noteAbove(old, now *dfs.Attr, name string) (err error) {
 	closed := false

@@ -7162,7 +7162,8 @@ type Trashed struct {
 	BornNanos     int64                  `protobuf:"varint,10,opt,name=born_nanos,json=bornNanos,proto3" json:"born_nanos,omitempty"`         // since 1970
 	Replaced      bool                   `protobuf:"varint,11,opt,name=replaced,proto3" json:"replaced,omitempty"`                            // another file got its name in the same step; from level 13 on
 	Layout        uint32                 `protobuf:"varint,12,opt,name=layout,proto3" json:"layout,omitempty"`
-	HasRules      bool                   `protobuf:"varint,13,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"` // a folder with its own policy, quota, schedule, history limit or trash rule
+	HasRules      bool                   `protobuf:"varint,13,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"`               // a folder with its own policy, quota, schedule, history limit or trash rule
+	ClosedByMove  bool                   `protobuf:"varint,14,opt,name=closed_by_move,json=closedByMove,proto3" json:"closed_by_move,omitempty"` // mv has taken it or its folder across a boundary, and the copy has fewer readers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7284,6 +7285,13 @@ func (x *Trashed) GetLayout() uint32 {
 func (x *Trashed) GetHasRules() bool {
 	if x != nil {
 		return x.HasRules
+	}
+	return false
+}
+
+func (x *Trashed) GetClosedByMove() bool {
+	if x != nil {
+		return x.ClosedByMove
 	}
 	return false
 }
@@ -8859,7 +8867,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"last_nanos\x18\x03 \x01(\x03R\tlastNanos\x12\x16\n" +
 	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x19\n" +
-	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xbc\x02\n" +
+	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xe2\x02\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8875,7 +8883,8 @@ const file_admin_proto_rawDesc = "" +
 	" \x01(\x03R\tbornNanos\x12\x1a\n" +
 	"\breplaced\x18\v \x01(\bR\breplaced\x12\x16\n" +
 	"\x06layout\x18\f \x01(\rR\x06layout\x12\x1b\n" +
-	"\thas_rules\x18\r \x01(\bR\bhasRules\"\x85\x01\n" +
+	"\thas_rules\x18\r \x01(\bR\bhasRules\x12$\n" +
+	"\x0eclosed_by_move\x18\x0e \x01(\bR\fclosedByMove\"\x85\x01\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +

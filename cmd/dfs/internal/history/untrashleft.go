@@ -32,6 +32,7 @@ const (
 	outdated  obstacle = "not restored: the last versions of %v, which have other names or have skipped the trash. Restore each by its path for an earlier version"
 	newerOne  obstacle = "not restored, because another removal has newer versions: %v. Restore each by its path"
 	noRules   obstacle = "made anew, and so without their own policy, quota, schedule or trash rule: %v. Set those again"
+	movedAway obstacle = "not restored, because mv has taken them, or their folder, to a place with fewer readers: %v. Add --allow-new-readers to have them here too"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
 )
 
@@ -77,6 +78,9 @@ func (u *untrashing) sift() (failure error) {
 func (u *untrashing) obstacleTo(e *removed) (obstacle, error) {
 	if u.sharesKey(e) {
 		return keyTaken, nil
+	}
+	if e.ClosedByMove && !u.newReaders {
+		return movedAway, nil
 	}
 	if !u.dryRun && (e.home || u.newReaders) || e.home && u.user.UID == 0 {
 		return "", nil
