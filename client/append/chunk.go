@@ -158,8 +158,8 @@ func (a *Appender) openLocked(l *lane, least int) bool {
 	a.ids = slices.Delete(a.ids, best, best+1)
 	id := dfs.MakeChunkID(l.layout, seq)
 	for server, until := range a.full {
-		if now.Before(until) && count(servers) < count(a.cluster.ActingOf(id)) {
-			a.full[server] = now.Add(fullAside) // each further try would cost a chunk
+		if now.Before(until) && count(servers) < count(a.cluster.ActingOf(id)) && l.failures == 0 {
+			a.full[server] = now.Add(fullAside) // each further try would cost a chunk, which only pays if the others fail
 		}
 	}
 	c := &chunk{

@@ -239,11 +239,23 @@ func TestFullDiskIsNoFullServer(t *testing.T) {
 		a := user{t, "A", c.Client()}
 		f := a.file(dfs.RootIno, "f")
 		defer f.Release()
+		c.lose("chunk-3") // so the writer needs both others
 		a.syncs(f, []byte{1}, 0)
-		for _, s := range c.chunks {
+		for _, s := range c.chunks[:2] {
 			open, _ := s.server.Store().Stat(slices.Max(s.server.Store().Chunks()))
 			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpWrite, Path: path.Base(open.Dir) + "/chunks/*/*", Err: syscall.ENOSPC})
 		}
 		a.syncs(f, []byte{2}, 1)
+	})
+}
+
+func TestWriterReturnsToAServerThatWasFullWhenAnotherFails(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.Disk("chunk-1").Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Err: syscall.ENOSPC, Times: 1})
+		c.Disk("chunk-2").Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Err: syscall.EIO, Delay: 10 * time.Millisecond})
+		began := time.Now()
+		if c.briefly(t, func(u user) { u.writeFile("/f", []byte{1}) }); time.Since(began) > 20*time.Second {
+			t.Errorf("the write took %v", time.Since(began))
+		}
 	})
 }
