@@ -3,6 +3,7 @@ package chunk
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -72,6 +73,19 @@ func (s *Store) Hung(id dfs.ChunkID) error {
 func (s *Store) Away(id dfs.ChunkID) bool {
 	c := s.peek(id)
 	return c != nil && !c.volume.reads()
+}
+
+// Denied reports whether this process may not open the file of a chunk. That says nothing about its bytes either.
+func (s *Store) Denied(id dfs.ChunkID) bool {
+	c := s.peek(id)
+	if c == nil {
+		return false
+	}
+	file, _, err := c.open()
+	if err == nil {
+		file.Close()
+	}
+	return errors.Is(err, os.ErrPermission)
 }
 
 // answers returns an error while the disk hangs.

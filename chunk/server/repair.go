@@ -69,6 +69,9 @@ func (s *Server) repair(ctx context.Context) {
 			// Such a jump of the epoch means that the masters were restored from a backup
 			// (meta.Restored). Their idea of what is here may be out of date.
 			restored := epoch != 0 && m.Epoch >= epoch+dfs.RestoreJump/2
+			if m.Epoch != epoch {
+				s.repairs.retry() // a source may be back
+			}
 			audited, epoch = audited && !restored, m.Epoch
 			for _, id := range s.repairs.damage.due(m, restored, s.cfg.Now()) {
 				s.suspect(id)
@@ -240,6 +243,13 @@ func (m *repairs) due(id dfs.ChunkID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !time.Now().Before(m.failed[id].until)
+}
+
+// retry ends the pauses of the fragments that could not be restored.
+func (m *repairs) retry() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failed = nil
 }
 
 // note keeps the result of a restoration.

@@ -59,6 +59,7 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		}
 		if err != nil && req.Repair && !errors.Is(err, chunk.ErrHung) {
 			s.repairs.noteMissing(id)
+			s.repairs.retry()
 			s.repairs.kick.Wake()
 		}
 		if err != nil && s.store.Away(id) {
@@ -66,6 +67,9 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		}
 		if err != nil || known {
 			s.repairs.damage.note(id, err, req.Repair)
+		}
+		if errors.Is(err, dfs.EIO) && s.store.Denied(id) {
+			err = fmt.Errorf("its file has a wrong owner or mode: %w", dfs.EACCES)
 		}
 		errno, text := verdict(err)
 		if err := out.Send(&chunkpb.VerifyReply{Chunk: f.Chunk, Errno: errno, Error: text, Holes: holes}); err != nil {

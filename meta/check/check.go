@@ -307,7 +307,7 @@ func (c *checking) confirm(ctx context.Context, ids []dfs.ChunkID) error {
 		switch b.errno {
 		case dfs.ENOENT:
 			f.Kind = "missing"
-		case dfs.ENODEV:
+		case dfs.ENODEV, dfs.EACCES:
 			f.Kind = "unreachable"
 		}
 		if server := m.Server(b.server); server != nil {

@@ -33,6 +33,8 @@ type loss struct {
 	unasked  []string // those of them that are up, and have not answered the leader
 	replaced []string // servers that are down, and may have had one
 	lacking  []string // servers that run without theirs
+	denied   []string // servers that may not open theirs
+	removed  string   // see repair.ResumeAdvice
 
 	readable map[place]bool // the extents that salvage has tried; nil: none
 }
@@ -55,6 +57,8 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		f.Text += ", because a mount has ended whose last fsyncs are on servers that do not answer; if you give those servers up, these files may lack their last writes"
 	case len(l.holes) > 0:
 		f.Text += ", because their bytes were freed after the backup of the metadata"
+	case len(l.denied) > 0:
+		f.Kind, f.Text = "doubtful", "these files may be whole: correct the owner and mode of the files in the data folders, and check again, because these servers may not open them: "+strings.Join(l.denied, ", ")
 	case l.readable == nil && len(l.unasked) > 0 && bits.OnesCount32(l.whole)+len(l.unasked) >= id.Layout().Data():
 		f.Kind, f.Text = "doubtful", "these files could not be checked, and mounts may well read them; see 'dfs status' and check again, because these servers are up but do not answer the leader: "+strings.Join(l.unasked, ", ")
 	case l.readable != nil && len(l.away) == 0:
@@ -66,6 +70,8 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 		}
 	case len(l.away) > 0:
 		f.Text += fmt.Sprintf(" while these servers or their disks are away: %s", strings.Join(l.away, ", "))
+	case len(l.lacking) > 0 && l.removed != "":
+		f.Text += "; " + l.removed + "; else they belong on these servers, which may lack a disk: " + strings.Join(l.lacking, ", ")
 	case len(l.lacking) > 0:
 		f.Text += ", unless a missing disk of these servers comes back: " + strings.Join(l.lacking, ", ")
 	}
@@ -109,15 +115,19 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 		case repair.Serves(m, b.server):
 			if l.damaged |= 1 << b.position; b.errno == dfs.ENOENT {
 				remains = append(remains, b.target)
+			} else if b.errno == dfs.EACCES {
+				l.denied = append(l.denied, server.Name)
 			}
 		}
 	}
 	c.noteReplaced(m, count)
 	// The servers report these fragments as for a repair, so that the status knows of the loss too.
 	for _, b := range c.verify(ctx, m, remains, true) {
-		if b.errno == dfs.ENOENT || b.errno == dfs.ENODEV {
-			l := c.lossOf(b.chunk)
+		switch l := c.lossOf(b.chunk); b.errno {
+		case dfs.ENOENT, dfs.ENODEV:
 			l.damaged, l.lacking = l.damaged&^(1<<b.position), append(l.lacking, m.Server(b.server).Name)
+		case dfs.EACCES:
+			l.denied = append(l.denied, m.Server(b.server).Name)
 		}
 	}
 }
@@ -131,9 +141,10 @@ func (c *checking) noteReplaced(m *dfs.ClusterMap, chunks map[dfs.ChunkID]int) {
 			down = append(down, s.Name)
 		}
 	}
+	removed := repair.ResumeAdvice(m)
 	for id := range chunks {
 		if l := c.lost[id]; l != nil && len(l.away) == 0 {
-			l.replaced = down
+			l.replaced, l.removed = down, removed
 		}
 	}
 }
@@ -153,7 +164,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	for _, id := range slices.Sorted(maps.Keys(files)) {
 		f := &finding{Finding: c.lost[id].finding(id)}
 		// Without --lost, the findings of the kinds "damaged" and "unreachable" have named the doubtful files.
-		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost {
+		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost && len(c.lost[id].denied) == 0 {
 			continue
 		}
 		if id != 0 && len(c.lost[id].holes) == 0 {

@@ -26,6 +26,23 @@ func ResumeName(servers []dfs.Server, x *dfs.Server) string {
 	return FormerName(x)
 }
 
+// removedNamed is how many removed servers an advice names.
+const removedNamed = 10
+
+// ResumeAdvice names the removed servers that may have lost chunks; empty if there are none. A revoked one cannot come back.
+func ResumeAdvice(m *dfs.ClusterMap) string {
+	var names []string
+	for i := range m.Servers {
+		if x := &m.Servers[i]; x.State == dfs.ServerGone && !m.Revoked(uint64(x.ID)) && len(names) < removedNamed {
+			names = append(names, ResumeName(m.Servers, x))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("if a removed server (%s) still has its disks, run 'dfs servers resume NAME' and start it", strings.Join(names, ", "))
+}
+
 // readmit undoes the removal of a server, and reports whether there was one. The server counts as down until it answers.
 func readmit(servers []dfs.Server, word string) bool {
 	for i := range servers {

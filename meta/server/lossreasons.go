@@ -14,22 +14,12 @@ import (
 
 // This file has what the status says after a loss, a backup or a restore.
 
-// removedNamed is how many removed servers an advice names.
-const removedNamed = 10
-
-// resumeAdvice begins the advice for unreadable chunks, if a removed server may have them. A revoked one cannot come back.
+// resumeAdvice begins the advice for unreadable chunks, if a removed server may have them.
 func resumeAdvice(m *dfs.ClusterMap) string {
-	var names []string
-	servers := m.Servers
-	for i := range servers {
-		if servers[i].State == dfs.ServerGone && !m.Revoked(uint64(servers[i].ID)) && len(names) < removedNamed {
-			names = append(names, repair.ResumeName(servers, &servers[i]))
-		}
+	if advice := repair.ResumeAdvice(m); advice != "" {
+		return advice + "; or "
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("if a removed server (%s) still has its disks, run 'dfs servers resume NAME' and start it; or ", strings.Join(names, ", "))
+	return ""
 }
 
 // keptBytes names the settings that keep dead bytes, while space is short.

@@ -276,3 +276,38 @@ func TestLeaderThatCannotReadItsRowsHandsOver(t *testing.T) {
 		})
 	}
 }
+
+func TestFilesWithAWrongOwnerAreNotLost(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s := c.oneChunk(t, "copies=1", []byte{1})[0]
+		c.whileOff([]string{s.name}, func() { s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpOpen, Path: "chunks/*/*", Err: syscall.EACCES}) })
+		says := func(kind, text string) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			if found, _ := c.check(&adminpb.CheckRequest{Lost: true}); len(found) != 1 || found[0].Kind != kind || !strings.Contains(found[0].Text, text) {
+				t.Errorf("the check finds %v, want %q", found, text)
+			}
+		}
+		says("doubtful", "may not open them: "+s.name)
+		c.lose(s.name)
+		c.ok(c.change(&adminpb.SetServerRequest{Name: s.name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
+		says("lost", "removed server ("+s.name+")")
+	})
+}
+
+func TestRepairGoesOnWhenTheLastCopyReturns(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.oneChunk(t, "copies=3", []byte{1})
+		c.Kill("chunk-1")
+		c.whileOff([]string{"chunk-2", "chunk-3"}, func() {
+			for _, s := range c.chunks[1:] {
+				c.ok(disk.RemoveAll(s.fs, path.Join(s.dir, "chunks")))
+			}
+		})
+		time.Sleep(80 * time.Second)
+		c.Restart("chunk-1")
+		if time.Sleep(15 * time.Second); len(c.withChunks()) != 3 {
+			t.Errorf("%d copies", len(c.withChunks()))
+		}
+	})
+}
