@@ -395,7 +395,9 @@ func (c *cloner) link(from *row.Inode) (*copied, error) {
 		}
 	}
 	x, err := c.again(ino)
-	if err == nil {
+	if err == nil && c.bucket != 0 && x.in.IsFile() && x.in.Nlink >= row.BacklinksMax {
+		err = dfs.EMLINK
+	} else if err == nil {
 		x.in.Nlink++
 	}
 	return x, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/meta/versions"
 )
 
 // apply checks in the order of linkat(2) on Linux: first the new name, then the inode.
@@ -40,7 +41,7 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.EPERM
 	case in.Nlink == 0 && in.Flags&dfs.FlagTmpfile == 0:
 		return Reply{}, dfs.ENOENT // an inode that has lost its last name gets no other one
-	case in.Nlink >= dfs.LinkMax:
+	case in.Nlink >= dfs.LinkMax, parent.S3.Versions.Bucket != 0 && versions.TooManyNames(in, 1):
 		return Reply{}, dfs.EMLINK
 	case in.Area != parent.Area:
 		if err := tx.mayCross(in.Area, parent.Area, parent); err != nil {

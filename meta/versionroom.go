@@ -48,6 +48,8 @@ func (tx *tx) mayRenew(in *row.Inode) error {
 // mayName comes before keepNamed.
 func (tx *tx) mayName(in *row.Inode, versioned bool) error {
 	switch {
+	case versioned && versions.TooManyNames(in, 0):
+		return dfs.EMLINK
 	case versioned && versions.IsSettled(in):
 		return cmp.Or(tx.mayKeep(in, 0), tx.needRoom(in, dfs.Use{}))
 	case versioned && in.S3.DigestRow:

@@ -27,6 +27,7 @@ type Listed struct {
 	Size, Written uint64
 	Mtime         int64
 	Since         int64            // see object.Since
+	Follows       int64            // of a version: the second in which the one before it ended; 0: there is none
 	Version       object.VersionID // without Ino: a delete marker
 	Old           bool             // the key has a newer version
 	Change        uint64
@@ -244,7 +245,7 @@ func (k *Bucket) Describe(keys []Listed) error {
 			return false, err
 		}
 		for _, x := range same {
-			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, in.Mtime.Sec, in.UID
+			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, x.timeOf(&in.Attr), in.UID
 			if x.Change = in.Change; !x.Old {
 				x.Since, x.Version = object.Since(&in.Attr, digest), k.idOf(in)
 			}

@@ -75,6 +75,9 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 			return l.page, nil
 		default:
 			x.Old, l.rows = x.Key == l.last || x.Key == l.hidden, l.rows[1:]
+			if n := len(l.page.Keys); n > 0 && x.Key == l.last {
+				l.page.Keys[n-1].Follows = x.Since
+			}
 		}
 		if l.page.Keys, l.last = append(l.page.Keys, *x), x.Key; x.Ino == 0 && x.Version == 0 {
 			l.jump(x.Key + "\xff")
@@ -85,6 +88,19 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 	err = k.Describe(last)
 	l.page.Next, l.page.NextVersion = last[0].Key, last[0].Version
 	return l.page, err
+}
+
+// timeOf returns the mtime of a version if that fits between its neighbours, else about when it came. A mount can set any mtime,
+// and clients choose by these times which versions to restore or delete.
+func (x *Listed) timeOf(a *dfs.Attr) int64 {
+	end := a.Ctime.Sec
+	if x.Old {
+		end = x.Since
+	}
+	if !x.Old && x.Follows == 0 || x.Follows <= a.Mtime.Sec && a.Mtime.Sec <= end {
+		return a.Mtime.Sec
+	}
+	return max(x.Follows, min(a.Btime.Sec, end))
 }
 
 // versionLister reads the rows of a page. Its field from is the position behind them.

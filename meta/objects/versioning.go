@@ -11,6 +11,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/keys"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -142,6 +143,9 @@ func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 			in, err := v.ExistingInode(e.Ino)
 			if err != nil {
 				return nil, err
+			}
+			if versions.TooManyNames(in, 0) {
+				return nil, dfs.EMLINK
 			}
 			enters := in.IsDir() && !in.S3.Uploads && in.S3.Versions.Bucket != in.Ino
 			if w.cookie, left = e.Cookie, left-1; enters {

@@ -28,6 +28,11 @@ func Adopt(in *row.Inode) {
 	in.S3.Versioned = true
 }
 
+// TooManyNames reports whether a file with some more hard links could not know all its keys. A change must keep a version under each.
+func TooManyNames(in *row.Inode, more uint32) bool {
+	return in.IsFile() && in.Nlink+more > row.BacklinksMax
+}
+
 // IsLoose reports whether the id of a file would be lost with its next change.
 func IsLoose(rule *row.VersionRule, in *row.Inode) bool {
 	return rule != nil && in != nil && in.IsFile() && in.Nlink > 0 && !IsSettled(in) && (rule.Status == object.Enabled || in.Ctime.Compare(rule.Last) < 0)

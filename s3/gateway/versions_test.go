@@ -43,6 +43,7 @@ type listedVersion struct {
 	XMLName        xml.Name
 	Key, VersionId string
 	IsLatest       bool
+	LastModified   time.Time
 }
 
 // versionsIn lists "box" in small pages.
@@ -399,4 +400,19 @@ func TestCopyOfPartsHasAPlainETag(t *testing.T) {
 	s := newSite(t, Config{})
 	must(t, complete(s.root, "k", begin(t, s.root, "k"), "part"), s.root.Put("box/copy", nil, "X-Amz-Copy-Source", "box/k"))
 	must(t, s.root.Put("box/copy", nil, "If-Match", fmt.Sprintf("%x", md5.Sum([]byte("part")))))
+}
+
+func TestTimesOfVersionsFollowTheirOrder(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/k", nil))
+	for _, years := range []int{-9, 9, 0, -5, 5, -1} {
+		mtime := time.Now().AddDate(years, 0, 0)
+		must(t, s.tree.WriteFile("box/new", []byte("x"), 0o644), s.tree.Chtimes("box/new", mtime, mtime), s.tree.Rename("box/new", "box/k"))
+	}
+	if all := versionsIn(t, s.root, "prefix=k"); len(all) != 7 || !slices.IsSortedFunc(all, func(a, b listedVersion) int { return b.LastModified.Compare(a.LastModified) }) {
+		t.Error(all)
+	}
+	refused(t, errOf(s.root.Do(io.Discard, http.MethodDelete, "box/k", nil, "X-Minio-Force-Delete", "true")), "NotImplemented")
+	refused(t, s.root.Put("box/tar", nil, "X-Amz-Meta-Snowball-Auto-Extract", "true"), "NotImplemented")
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -136,5 +137,26 @@ func TestTruncationKeepsAWholeVersionWhileTheServersAreAway(t *testing.T) {
 		if call, err := g.versionCaller(new(sync.Map))(0, ""); !slices.Contains(call.listed, "kept") {
 			t.Errorf("the versions are %q: %v", call.listed, err)
 		}
+	})
+}
+
+func TestFileWithVersionsKnowsAllItsNames(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		c.ok(errors.Join(tree.WriteFile("k", nil, 0o644), tree.Sync()))
+		a := user{t, "A", c.Client()}
+		top := a.find(dfs.RootIno, "b")
+		link := func(dir dfs.Ino, i int) error {
+			return errorOf(a.fs.Link(t.Context(), root, a.find(top, "k"), dir, fmt.Sprint(i)))
+		}
+		enable := func() error { return g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}) }
+		for i := range 16 {
+			c.ok(link(top, i))
+		}
+		a.want("versioning", enable(), dfs.EMLINK)
+		a.unlink(top, "0")
+		c.ok(enable())
+		a.want("a 17th name", link(top, 0), dfs.EMLINK)
+		c.ok(errors.Join(tree.Rename("1", "0"), link(dfs.RootIno, 0)))
+		a.want("a rename", a.fs.Rename(t.Context(), root, dfs.RootIno, "0", top, "1", 0), dfs.EMLINK)
 	})
 }
