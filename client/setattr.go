@@ -148,10 +148,17 @@ func (in *inode) overwrites() bool {
 }
 
 func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
-	return &metapb.SetAttr{
-		Ino: uint64(ino), Mode: s.Mode, Uid: s.UID, Gid: s.GID, Size: s.Size, Atime: rpc.OptionalTime(s.Atime), Mtime: rpc.OptionalTime(s.Mtime),
+	p := &metapb.SetAttr{
+		Ino: uint64(ino), Mode: s.Mode, Uid: s.UID, Gid: s.GID, Size: s.Size,
 		AtimeNow: s.AtimeNow, MtimeNow: s.MtimeNow, Handle: s.Handle, KillSuid: s.KillSuid,
 	}
+	if s.Atime != nil {
+		p.Atime = rpc.TimeToProto(*s.Atime)
+	}
+	if s.Mtime != nil {
+		p.Mtime = rpc.TimeToProto(*s.Mtime)
+	}
+	return p
 }
 
 func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {

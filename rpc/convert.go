@@ -190,11 +190,3 @@ func AccountToProto(a dfs.Account) *metapb.Account {
 func AccountFromProto(a *metapb.Account) dfs.Account {
 	return dfs.Account{Area: dfs.Ino(a.GetArea()), UID: a.GetUid(), GID: a.GetGid()}
 }
-
-// OptionalTime is TimeToProto, and nil for nil.
-func OptionalTime(t *dfs.Time) *metapb.Time {
-	if t == nil {
-		return nil
-	}
-	return TimeToProto(*t)
-}
