@@ -64,6 +64,7 @@ func TestOnlyTrustedProxiesNameTheClient(t *testing.T) {
 			}
 			for _, headers := range [][]string{
 				{by, "192.0.2.1"}, {by, "10.1.1.1, 192.0.2.1"}, {by, "10.1.1.1, unknown"}, {by, "10.1.1.1", "X-Real-Ip", "192.0.2.1"}, {"Via", "1.1 proxy"},
+				{"Forwarded", `for=192.0.2.1;host="a;for=10.1.1.1;b=c"`}, {"Forwarded", `for=192.0.2.1;host="a,for=10.1.1.1"`}, {"Forwarded", "for=192.0.2.1;host=a;for=10.1.1.1"},
 			} {
 				passes(false, headers...)
 			}
@@ -72,6 +73,7 @@ func TestOnlyTrustedProxiesNameTheClient(t *testing.T) {
 		passes(false)
 		passes(false, "Forwarded", "for=10.1.1.1;proto=https, for=192.0.2.1")
 		passes(proxies != "", "Forwarded", "for=192.0.2.1;proto=https, for=172.16.0.9")
+		passes(false, "Forwarded", `for=192.0.2.1;host="a;proto=https"`)
 		passes(false, "X-Forwarded-Proto", "https, http")
 		passes(proxies != "", "X-Forwarded-Proto", "https")
 	}

@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -66,16 +67,23 @@ func (r *request) listed(name string) (list []string) {
 	return list
 }
 
-// forwarded returns a parameter of each hop in the header of RFC 7239; empty for a hop without it.
+// forwardedPair is a parameter in the header of RFC 7239. No address, host or scheme has a quote or a separator in it.
+var forwardedPair = regexp.MustCompile(`^\s*(?:([\w-]+)=(?:"([^"\\]*)"|([^"\\\s]*)))?\s*$`)
+
+// forwarded returns a parameter of each hop in that header; empty for a hop without it. A proxy copies text of the client
+// into it, such as the host. So a header that can be read in two ways counts as one unknown hop.
 func (r *request) forwarded(parameter string) []string {
 	hops := r.listed("Forwarded")
 	for i, hop := range hops {
-		hops[i] = ""
-		for pair := range strings.SplitSeq(hop, ";") {
-			if name, value, _ := strings.Cut(strings.TrimSpace(pair), "="); strings.EqualFold(name, parameter) {
-				hops[i] = strings.Trim(value, `"`)
+		values := map[string]string{}
+		for pair := range strings.SplitSeq(strings.ToLower(hop), ";") {
+			m := forwardedPair.FindStringSubmatch(pair)
+			if m == nil || values[m[1]] != "" || strings.ContainsAny(r.header("Host"), `",;`) {
+				return []string{"unknown"}
 			}
+			values[m[1]] = m[2] + m[3]
 		}
+		hops[i] = values[parameter]
 	}
 	return hops
 }
