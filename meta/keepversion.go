@@ -177,7 +177,8 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 	if in.S3.DigestRow && in.Written != 0 {
 		copied, err = (&KeyReader{V: tx.v}).Digest(in)
 	}
-	if !all && versions.Spoils(in, from, tx.c.Time) { // nothing else bounds these copies
+	spoils, rowErr := versions.Spoils(tx.t, in, from, tx.c.Time)
+	if err = cmp.Or(err, rowErr); !all && spoils { // nothing else bounds these copies
 		full := tx.mayKeep(in, 0)
 		all, err = full == nil, cmp.Or(err, FailureOf(full))
 	}
@@ -191,8 +192,8 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 // keepNamed comes before a file gets another name. A restore only renames the copy that it has just made.
 // Outside of buckets with versions, mounts change names in memory, where no quota can refuse a copy. There only a lock needs one.
 func (tx *tx) keepNamed(in *row.Inode, versioned bool) error {
-	if !versions.IsSettled(in) || !versioned && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
-		return nil
+	if finished, err := versions.IsFinished(tx.t, in); !finished || !versioned && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
+		return err
 	}
 	return tx.keepVersion(in)
 }

@@ -51,11 +51,8 @@ func (o *PutVersioning) mark(tx *tx) error {
 			continue
 		}
 		in.AddBacklink(b.backlink())
-		if in.Dirty, in.InPlace = true, !in.IsDir(); in.IsDir() {
-			in.S3.Versions.Bucket = cmp.Or(in.S3.Versions.Bucket, o.Bucket)
+		if versions.Adopt(in, o.Bucket); in.IsDir() {
 			tx.change(in)
-		} else {
-			versions.Adopt(in)
 		}
 	}
 	return nil
@@ -165,10 +162,7 @@ func (o *Amend) apply(tx *tx) (Reply, error) {
 		err = cmp.Or(err, tx.mayRenew(p.In))
 	}
 	if o.SetsRetention {
-		if err = cmp.Or(err, m.Lock.MayRetain(o.Lock, o.Pick)); m.Lock.Mode == 0 || m.Lock.Until == o.Pick.Lapsed {
-			m.LockedAt = tx.c.Time.Sec
-		}
-		m.Lock.Mode, m.Lock.Until = o.Lock.Mode, o.Lock.Until
+		err = cmp.Or(err, versions.Retain(m, o.Lock, o.Pick, tx.c.Time))
 	}
 	if m.ID, p.In.Dirty = p.ID, true; o.SetsHold {
 		m.Lock.Hold, m.Lock.HoldOff = o.Lock.Hold, o.Lock.HoldOff

@@ -47,15 +47,16 @@ func (tx *tx) mayRenew(in *row.Inode) error {
 
 // mayName comes before keepNamed.
 func (tx *tx) mayName(in *row.Inode, versioned bool) error {
-	switch {
-	case versioned && versions.TooManyNames(in, 0):
+	if !versioned {
+		return nil
+	} else if versions.TooManyNames(in, 0) {
 		return dfs.EMLINK
-	case versioned && versions.IsSettled(in):
+	} else if finished, err := versions.IsFinished(tx.t, in); finished {
 		return cmp.Or(tx.mayKeep(in, 0), tx.needRoom(in, dfs.Use{}))
-	case versioned && in.S3.DigestRow:
-		return tx.needRoom(in, dfs.Use{})
+	} else if err != nil || !in.S3.DigestRow {
+		return err
 	}
-	return nil
+	return tx.needRoom(in, dfs.Use{})
 }
 
 // mayUnlink comes before keepUnlinked, which copies a file that has further names. It may be nil.

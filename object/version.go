@@ -16,6 +16,9 @@ const (
 	NullVersion VersionID = 1
 	// MarkerBit is added to the id in the reply to a removal, if the version is a delete marker.
 	MarkerBit VersionID = 1 << 63
+	// FromBit is added to an id with which a page of versions begins. Alone, it says that the key has no further versions.
+	// A client may delete what it has listed, so the last version of a page cannot mark the place.
+	FromBit VersionID = 1 << 63
 )
 
 // NewVersionID derives an id from numbers that no other version of the key has. This rule is part of the disk format.

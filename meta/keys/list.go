@@ -17,7 +17,8 @@ type Query struct {
 	Limit                    int
 	Sort                     bool // read all names of a large folder without an order index
 
-	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After
+	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After, or see object.FromBit
+	MayRepeat    bool             // if that version is gone, its key begins again. Else the listing fails with object.Unmet
 }
 
 // Listed is an object, or a common prefix.

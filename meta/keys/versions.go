@@ -55,7 +55,7 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 		q.AfterVersion = 0
 		return k.List(q)
 	}
-	l := &versionLister{lister: lister{Bucket: k, q: q}}
+	l := &versionLister{lister: lister{Bucket: k, q: q, page: Page{NextVersion: object.FromBit}}}
 	err := l.resume()
 	wider := l.q
 	wider.Limit++
@@ -83,11 +83,11 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 			l.jump(x.Key + "\xff")
 		}
 	}
-	l.page.Keys = l.page.Keys[:q.Limit]
-	last := l.page.Keys[q.Limit-1:]
-	err = k.Describe(last)
-	l.page.Next, l.page.NextVersion = last[0].Key, last[0].Version
-	return l.page, err
+	next := l.page.Keys[q.Limit]
+	if l.page.Keys, l.page.Next = l.page.Keys[:q.Limit], l.page.Keys[q.Limit-1].Key; next.Key == l.page.Next {
+		l.page.NextVersion |= next.Version
+	}
+	return l.page, nil
 }
 
 // timeOf returns the mtime of a version if that fits between its neighbours, else about when it came. A mount can set any mtime,
@@ -117,26 +117,35 @@ type versionLister struct {
 // rowsAhead is how many rows one search reads. A delimiter may pass over them.
 const rowsAhead = 64
 
-// resume finds the beginning of the page. If a client has removed the last version of the page before, the key begins again.
+// resume finds the beginning of the page. It leaves AfterVersion only if the key's file belongs to the page.
 func (l *versionLister) resume() error {
 	q := &l.q
-	if q.AfterVersion == 0 || l.common(q.After) != "" {
-		if q.After != "" {
+	id, including := q.AfterVersion&^object.FromBit, q.AfterVersion&object.FromBit != 0
+	if id == 0 || l.common(q.After) != "" {
+		if q.AfterVersion = 0; q.After != "" {
 			l.pass(q.After)
 		}
 		return nil
 	}
-	var p versions.Picked
 	w, err := l.Way(q.After)
-	if l.from = q.After; err == nil {
-		p, _, err = l.Pick(&w, q.AfterVersion)
-	}
-	if err != nil {
+	if l.from = q.After; err != nil {
 		return meta.FailureOf(err)
 	}
-	if q.AfterVersion, l.last = 0, q.After; p.Old != nil {
+	newest, _, newestErr := l.Pick(&w, 0)
+	p, _, err := l.Pick(&w, id)
+	switch failure := cmp.Or(meta.FailureOf(newestErr), meta.FailureOf(err)); {
+	case failure != nil:
+		return failure
+	case err != nil && newestErr == nil && !q.MayRepeat: // a client that keeps the first versions would delete them the second time
+		return object.Unmet
+	case err != nil, including && id == newest.ID:
+		return nil
+	case p.Old != nil && including:
+		l.from = versions.Position(q.After, p.Old.Number+1)
+	case p.Old != nil:
 		l.from = versions.Position(q.After, p.Old.Number)
 	}
+	q.AfterVersion, l.last = 0, q.After
 	return nil
 }
 

@@ -132,7 +132,7 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	}
 	lister := (*keys.Bucket).List
 	if req.Versions {
-		lister, q.AfterVersion = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion)
+		lister, q.AfterVersion, q.MayRepeat = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion), req.Ages
 	}
 	var page keys.Page
 	out := &metapb.ListKeysReply{}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"dfs"
@@ -108,7 +109,7 @@ func (l *Leader) putVersioning(ctx context.Context, op *meta.PutVersioning) erro
 // beginVersions marks the folders of a bucket from the top down. No tree moves into a marked folder, so the walk misses none.
 func (l *Leader) beginVersions(ctx context.Context, last *meta.PutVersioning) error {
 	w := &markWalk{bucket: last.Bucket, todo: []dfs.Ino{last.Bucket}}
-	err := l.checkInner(ctx, w.bucket)
+	err := l.checkTree(ctx, w.bucket)
 	for found := []meta.Entrance{{Folder: w.bucket, Ino: w.bucket}}; err == nil; {
 		if len(found) > 0 {
 			err = l.putVersioning(ctx, &meta.PutVersioning{Bucket: w.bucket, Entries: found})
@@ -135,6 +136,9 @@ type markWalk struct {
 func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 	for left, marked := meta.PruneMax, len(w.todo); left > 0 && marked > 0; left-- {
 		folder := w.todo[0]
+		if dir, err := v.InodeRow(folder); err != nil || dir != nil && cmp.Or(dir.S3.Versions.Bucket, w.bucket) != w.bucket {
+			return nil, duty.OrErrno(err, object.Nested)
+		}
 		list, err := v.ReadDir(dfs.Cred{}, folder, w.cookie, left, false)
 		if meta.FailureOf(err) != nil {
 			return nil, err
@@ -147,7 +151,7 @@ func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 			if versions.TooManyNames(in, 0) {
 				return nil, dfs.EMLINK
 			}
-			enters := in.IsDir() && !in.S3.Uploads && in.S3.Versions.Bucket != in.Ino
+			enters := in.IsDir() && !in.S3.Uploads
 			if w.cookie, left = e.Cookie, left-1; enters {
 				w.todo = append(w.todo, e.Ino)
 			}
@@ -162,23 +166,18 @@ func (w *markWalk) next(v meta.View) (found []meta.Entrance, _ error) {
 	return found, nil
 }
 
-// checkInner refuses a folder above a bucket with versions.
-func (l *Leader) checkInner(ctx context.Context, folder dfs.Ino) error {
-	l.follow(ctx) // it may just have moved there
-	own, _, err := l.folder(ctx, folder)
-	roots, pathsErr := l.allRoots(ctx)
-	return cmp.Or(err, pathsErr, l.group.ReadLong(ctx, func(v meta.View) error {
-		for path := range roots.Paths {
-			if _, inside := object.Below(own, path); inside && path != own {
-				ino, err := folderAt(v, path)
-				in, rowErr := v.InodeRow(dfs.Ino(ino))
-				if err = cmp.Or(err, rowErr); err != nil || in != nil && in.S3.Versions.Bucket == in.Ino {
-					return duty.OrErrno(err, object.Nested)
-				}
-			}
+// checkTree is the walk without its marks, so that a refusal changes nothing.
+func (l *Leader) checkTree(ctx context.Context, bucket dfs.Ino) (err error) {
+	began := l.now()
+	for w := (&markWalk{bucket: bucket, todo: []dfs.Ino{bucket}}); err == nil && len(w.todo) > 0; {
+		if _, err = l.flush(ctx, began, slices.Clone(w.todo[:min(len(w.todo), meta.PruneMax)])); err == nil {
+			err = l.group.ReadLong(ctx, func(v meta.View) error {
+				_, err := w.next(v)
+				return err
+			})
 		}
-		return nil
-	}))
+	}
+	return err
 }
 
 // noteServed tells a folder with versioning that its bucket was added or removed.

@@ -77,6 +77,8 @@ func (c *cloning) copy(ctx context.Context) (err error) {
 	}
 	if errors.Is(err, dfs.ESTALE) {
 		return fmt.Errorf("the source, its snapshot or the target's folder was removed or purged meanwhile: %w", dfs.ENOENT)
+	} else if errors.Is(err, dfs.EMLINK) {
+		return fmt.Errorf("a bucket with versions takes no file with over 16 hard links; see 'find -type f -links +16': %w", err)
 	}
 	if err == nil {
 		err = t.walk(ctx, func(v meta.View) error { return query.CheckClone(v, c.job, c.planned.Names) })

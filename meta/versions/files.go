@@ -1,6 +1,8 @@
 package versions
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/meta/row"
 	"dfs/object"
@@ -20,8 +22,12 @@ func Enter(in, dir *row.Inode) {
 	}
 }
 
-// Adopt marks a file that is there when versioning begins. It becomes the version null, whoever has written it.
-func Adopt(in *row.Inode) {
+// Adopt marks an inode that is there when versioning begins. A file becomes the version null, whoever has written it.
+func Adopt(in *row.Inode, bucket dfs.Ino) {
+	if in.Dirty, in.InPlace = true, !in.IsDir(); in.IsDir() {
+		in.S3.Versions.Bucket = cmp.Or(in.S3.Versions.Bucket, bucket)
+		return
+	}
 	if !in.S3.Versioned && in.S3.Versions.ID == 0 {
 		in.S3.Versions.ID = object.NullVersion
 	}
@@ -63,9 +69,51 @@ func IsKept(r Reader, was *row.Inode) (bool, error) {
 // restSeconds is how long a file must be unchanged to count as finished.
 const restSeconds = 3600
 
-// Spoils reports whether a change from an offset on destroys bytes of a finished file.
-func Spoils(in *row.Inode, from uint64, now dfs.Time) bool {
-	return in.S3.Versioned && from < in.Size && now.Sec-in.Ctime.Sec >= restSeconds
+// Spoils reports whether a change from an offset on ends a finished version that is not settled.
+func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
+	if in.S3.Versioned && from < in.Size && now.Sec-in.Ctime.Sec >= restSeconds {
+		return true, nil
+	}
+	return predates(r, in, from < in.Size)
+}
+
+// IsFinished reports whether a file keeps a version when it gets another name.
+func IsFinished(r Reader, in *row.Inode) (bool, error) {
+	older, err := predates(r, in, true)
+	return older || IsSettled(in), err
+}
+
+// predates reports whether a file that is not settled has data from before the last change of its bucket's status.
+// The mtime still shows that after a chmod. It does not count for appends, of which a mount may have many unsent ones.
+func predates(r Reader, in *row.Inode, byMtime bool) (bool, error) {
+	if !in.S3.Versioned || in.Size == 0 || IsSettled(in) {
+		return false, nil
+	}
+	for _, p := range in.Backlinks {
+		dir, err := inode(r, p.Folder)
+		if dir != nil && dir.S3.Versions.Bucket != 0 && dir.S3.Versions.Bucket != dir.Ino {
+			dir, err = inode(r, dir.S3.Versions.Bucket)
+		}
+		if err != nil {
+			return false, err
+		} else if dir == nil || dir.S3.Versions.Rule == nil {
+			continue
+		}
+		if last := dir.S3.Versions.Rule.Last; in.Ctime.Compare(last) < 0 || byMtime && in.Btime.Compare(last) < 0 && in.Mtime.Compare(last) < 0 {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// Retain gives a version another retention. It fails with object.Locked if the present one must stay.
+func Retain(m *row.VersionMarks, next object.Lock, p object.Pick, now dfs.Time) error {
+	err := m.Lock.MayRetain(next, p)
+	if m.Lock.Mode == 0 || m.Lock.Until == p.Lapsed {
+		m.LockedAt = now.Sec
+	}
+	m.Lock.Mode, m.Lock.Until = next.Mode, next.Until
+	return err
 }
 
 // FirstByte returns the lowest offset of some extents; dfs.FileMax if there are none.

@@ -7,6 +7,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -49,11 +50,28 @@ func (*calls) DeleteObject(ctx context.Context, in *s3.DeleteObjectInput) (*s3.D
 	if x.If.Mtime == nil && r.header("X-Amz-If-Match-Last-Modified-Time") != "" || x.If.Size == nil && r.header("X-Amz-If-Match-Size") != "" {
 		return nil, apiError(s3err.ErrPreconditionFailed) // the library drops a time in the future, and a value that it cannot read
 	}
+	if err := r.refuseForce(x.Key); err != nil {
+		return nil, err
+	}
 	gone, errs := r.bucket.RemoveVersions(r.ctx, x)
 	if errs[0] == nil {
 		r.tellVersion(gone[0])
 	}
 	return &s3.DeleteObjectOutput{}, r.removed(x, errs[0])
+}
+
+// refuseForce refuses MinIO's forced deletion where it means more than a plain one: all versions, or all keys of a folder.
+func (r *request) refuseForce(key string) error {
+	if !strings.EqualFold(r.header("X-Minio-Force-Delete"), "true") {
+		return nil
+	}
+	v, err := r.versioning(r.bucket)
+	folder := strings.TrimSuffix(key, "/") + "/"
+	below, listErr := r.bucket.List(r.ctx, objects.Query{Prefix: folder, After: folder, Limit: 1})
+	if v != nil || len(below.GetKeys()) > 0 {
+		return notImplemented("a forced deletion of versions or of a folder: use 'mc rm --recursive --versions --force'")
+	}
+	return r.failure(cmp.Or(err, listErr))
 }
 
 func (r *request) deleteObjects() error {

@@ -3,8 +3,10 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/s3response"
@@ -17,6 +19,9 @@ import (
 
 // nullVersion is the version of each object in a bucket without versioning.
 const nullVersion = "null"
+
+// fromMarker stands for object.FromBit in a version-id-marker.
+const fromMarker = "next"
 
 // listing is a page on its way into a document.
 type listing struct {
@@ -44,7 +49,9 @@ func (r *request) beginListing(root string, q objects.Query, entries int) (*docu
 func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	l.bucket, l.classes = r.bucket, r.classNames()
 	q.Stored = len(l.classes) > 0
-	if l.page, err = l.bucket.List(r.ctx, q); err != nil {
+	if l.page, err = l.bucket.List(r.ctx, q); errors.Is(err, object.Unmet) {
+		return l, invalid("The version of the version-id-marker has been deleted. Begin the listing again.")
+	} else if err != nil {
 		return l, r.failure(err)
 	}
 	if m := r.cfg.Client.ClusterMap(); m != nil && r.bucket.snapshot == "" && r.header(object.ClusterHeader) == strconv.FormatUint(uint64(m.Cluster), 10) {
@@ -137,7 +144,11 @@ func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (non
 
 func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsInput) (none s3response.ListVersionsResult, _ error) {
 	r := requestOf(ctx)
-	after, err := parseVersion(*in.VersionIdMarker)
+	id, from := strings.CutPrefix(*in.VersionIdMarker, fromMarker)
+	after, err := parseVersion(id)
+	if from {
+		after |= object.FromBit
+	}
 	if err != nil || after != 0 && *in.KeyMarker == "" {
 		return none, cmp.Or(err, invalid("A version-id-marker needs a key-marker."))
 	}
@@ -148,7 +159,11 @@ func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsI
 	l.key("KeyMarker", *in.KeyMarker)
 	if l.text("VersionIdMarker", *in.VersionIdMarker); l.page.Next != "" {
 		l.key("NextKeyMarker", l.page.Next)
-		l.text("NextVersionIdMarker", cmp.Or(object.VersionID(l.page.NextVersion).String(), nullVersion))
+		marker := nullVersion
+		if next := object.VersionID(l.page.NextVersion); next != 0 {
+			marker = fromMarker + (next &^ object.FromBit).String()
+		}
+		l.text("NextVersionIdMarker", marker)
 	}
 	r.document = l.finish("Version", true)
 	return none, nil

@@ -222,9 +222,6 @@ func (r *request) refuseUnbuilt() error {
 	if strings.EqualFold(r.header("X-Amz-Meta-Snowball-Auto-Extract"), "true") {
 		return notImplemented("the extraction of an archive: put each object")
 	}
-	if r.key != "" && strings.EqualFold(r.header("X-Minio-Force-Delete"), "true") {
-		return notImplemented("a forced deletion: delete the versions by their ids, as 'mc rm --recursive --versions --force' does")
-	}
 	if r.asks("x-amz-copy-source", "X-Amz-Copy-Source") && r.header("X-Amz-Copy-Source") == "" { // it would put an empty object
 		return notImplemented("the source of a copy in the URL: send it as a header")
 	}

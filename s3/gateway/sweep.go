@@ -78,6 +78,15 @@ type sweep struct {
 	refused error // why the first object stays that should go
 }
 
+// whole returns the bucket for listings. Those of its owner would pass over closed folders, and nobody would learn that objects stay.
+func (s *sweep) whole() objects.Bucket {
+	if s.cfg.Client.Restrictions()&dfs.SquashRoot != 0 {
+		return s.bucket.ByRules(s.entry)
+	}
+	root := &metapb.Actor{Cred: &metapb.Cred{}, Path: s.entry.Owner.GetPath(), Folder: s.entry.Owner.GetFolder()}
+	return s.store.Bucket(&metapb.Scope{Actor: root, Path: s.entry.Path, Folder: s.entry.Folder})
+}
+
 // before returns the second before which things are so many days old. The leader decides, behind its guard against wrong clocks.
 func (s *sweep) before(days int) (int64, error) {
 	return s.store.IdleBefore(s.ctx, time.Duration(days)*s.cfg.Day)
@@ -115,6 +124,9 @@ func (s *sweep) checkRules() error {
 func (s *sweep) concerns(k *metapb.ListedKey) bool {
 	return s.rule.Concerns(k.Key, int64(k.Size), sync.OnceValue(func() map[string]string {
 		o, err := s.bucket.ByRules(s.entry).FindVersion(s.ctx, k.Key, object.VersionID(k.Version), false)
+		if errors.Is(err, dfs.EACCES) {
+			s.refused = cmp.Or(s.refused, fmt.Errorf("the tags of %q: %w", k.Key, err))
+		}
 		if err != nil || uint64(o.Attr.Ino) != k.Ino || strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) {
 			return nil
 		}
@@ -126,7 +138,7 @@ func (s *sweep) objects() error {
 	if due, err := s.due(); err != nil || due == math.MinInt64 {
 		return err
 	}
-	return s.bucket.Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true}, func(keys []*metapb.ListedKey) error {
+	return s.whole().Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true}, func(keys []*metapb.ListedKey) error {
 		due, err := s.due() // the guard may stop deletions during a long sweep
 		if err != nil {
 			return err
@@ -159,7 +171,7 @@ func (s *sweep) oldVersions() error {
 		}
 		return []objects.Removal{versionRemoval(newest, 0)}
 	}
-	err := s.bucket.ByRules(s.entry).Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
+	err := s.whole().Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
 		due := int64(math.MinInt64)
 		if markersDue, err = s.due(); err == nil && old != nil {
 			due, err = s.before(old.NoncurrentDays)

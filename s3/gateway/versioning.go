@@ -63,7 +63,7 @@ func (r *request) setVersioning(v *metapb.Versioning) error {
 	}
 	switch {
 	case errors.Is(err, object.Nested):
-		return refusal(http.StatusConflict, "InvalidBucketState", "The folder of this bucket lies in a bucket with versions, or contains one.")
+		return refusal(http.StatusConflict, "InvalidBucketState", "The folder of this bucket lies in a bucket with versions, or contains one. The folder of a removed bucket keeps its versions: move it out.")
 	case errors.Is(err, dfs.EMLINK):
 		return refusal(http.StatusConflict, "InvalidBucketState", "A file of this bucket has over 16 hard links. On a mount, replace those of 'find -type f -links +16' by copies.")
 	case errors.Is(err, object.NoLocks) && v.Locks:
