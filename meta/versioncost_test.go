@@ -81,3 +81,22 @@ func TestOnlyDamageToARestingFileKeepsAVersion(t *testing.T) {
 	}
 	b.check()
 }
+
+func TestFileThatMovesPastTheMarkingKeepsAVersion(t *testing.T) {
+	b := newBench(t)
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	ino := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From)
+	b.do(&Create{Parent: dfs.RootIno, Name: "f", Ino: ino, Mode: dfs.TypeFile | 0o644})
+	b.do(&SetAttr{Ino: ino, Size: new(uint64(5))})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Entries: []Entrance{{}}})
+	b.do(&Rename{Parent: dfs.RootIno, Name: "f", NewParent: dfs.RootIno, NewName: "g"})
+	b.now++
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
+	for _, size := range []uint64{4, 3} {
+		b.do(&SetAttr{Ino: ino, Size: &size})
+		if list, err := versions.Scan(b.view().Rows, dfs.RootIno, "", "", 9); len(list) != 1 {
+			t.Errorf("size %d: %d versions, %v", size, len(list), err)
+		}
+	}
+	b.check()
+}
