@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"dfs"
+	"dfs/meta"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
 
@@ -47,8 +50,17 @@ func TestRefusedVersioningChangesNothing(t *testing.T) {
 	}
 	refused(t, enable("box"), "hard links")
 	must(t, s.tree.Rename("box/d", "box/e"))
-	refused(t, s.treeJob("/box/e", "inner/clone"), "hard links")
-	refused(t, errOf(s.tree.Stat("inner/clone")), "no such")
+	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.StartTreeJob(ctx, &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: 1, Source: []byte("/box/e"), Folder: []byte("/inner"), Name: []byte("clone")}))
+	}))
+	s.cluster.Eventually("the failure of the clone", func() error {
+		return errOf(s.cluster.Master(s.cluster.Leader()).Inspect(func(v meta.View) error {
+			if j, err := v.TreeJob(1); j == nil || j.State != meta.JobFailed || !strings.Contains(j.Error, "hard links") {
+				return fmt.Errorf("%+v, %v", j, err)
+			}
+			return nil
+		}))
+	})
 
 	for i := range 20 { // the file has had no room to note its last name
 		must(t, s.tree.Remove(fmt.Sprint("box/e/", i)))
