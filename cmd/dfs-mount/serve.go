@@ -158,8 +158,15 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 	return nil
 }
 
+// writePid never leaves the file empty during a takeover. It cannot rename, because the user may own only the file.
 func writePid(path string) error {
-	return os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	n, err := f.WriteString(strconv.Itoa(os.Getpid()) + "\n")
+	_ = f.Truncate(int64(n)) // it may be a pipe or /dev/null
+	return errors.Join(err, f.Close())
 }
 
 // mountConfig says how the file system is mounted, with what the supervisor keeps for this process.
