@@ -46,8 +46,9 @@ func (s *site) attr(name string) *dfs.Attr {
 }
 
 func (s *site) takeSnapshot(name string) (number uint64) {
+	nonce := uint64(time.Now().UnixNano()) // a slow call is repeated
 	must(s.t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
-		_, err := a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: name, Nonce: uint64(time.Now().UnixNano())})
+		_, err := a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: name, Nonce: nonce})
 		all, listErr := a.Snapshots(ctx, &adminpb.SnapshotsRequest{})
 		for _, x := range all.GetSnapshots() {
 			number = max(number, x.Number)
