@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/mirror/settings"
+	"dfs/mirror/verify"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -27,7 +29,7 @@ func callAdmin[Request, Reply any](ctx context.Context, s *site, method func(adm
 	return reply, err
 }
 
-// promote makes the folder whole, gives it the settings of its source, and lifts the fence. It never asks the source.
+// promote makes the folder whole, gives it the settings of its source, and lifts the fence. It does not need the source.
 func (w *worker) promote(ctx context.Context, encoded []byte) error {
 	err := w.tryPromote(ctx, encoded)
 	if w.copying.Store(nil); err != nil && ctx.Err() == nil {
@@ -51,6 +53,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 			return err
 		}
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
+		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
 			to.Excluded = nil
 		}
@@ -64,7 +67,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	if c.PromoteTo != 0 {
+	encoded = w.lastSettings(ctx, encoded)
+	encoded = settings.WithoutExcluded(ctx, w.fs, dfs.Ino(c.Folder), encoded, c.Plan.Exclude)
+	if c.PromoteTo != 0 || len(w.state.Settings) == 0 {
 		encoded, _ = settings.Disarm(encoded)
 	}
 	w.copying.Store(newMeter("setting quotas"))
@@ -81,12 +86,42 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
 		s.Note = strings.TrimSuffix(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q; %s", lacks, s.Note), "; ")
 	}
-	if why := w.incomplete(); why != "" {
+	if why := cmp.Or(w.incomplete(), w.unreadable(ctx)); why != "" {
 		if s.Note = strings.TrimSuffix(why+"; "+s.Note, "; "); s.Base != nil {
 			s.Base.Final = false
 		}
 	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
+}
+
+// lastSettings returns the present settings of a demoted source, if it answers at once. It notices if that was writable meanwhile.
+func (w *worker) lastSettings(ctx context.Context, stored []byte) []byte {
+	if !w.state.Base.GetFinal() {
+		return stored
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+	defer cancel()
+	reply, err := w.look(ctx, true)
+	if err != nil || otherOrigin(w.state.Origin, reply.Origin) != "" {
+		return stored
+	}
+	if base := w.state.Base; reply.DemotedAt == 0 || reply.DemotedAt > base.Number {
+		base.Final = false
+		return stored
+	}
+	return reply.Settings
+}
+
+// unreadable says why files of the mirror may not be readable; empty if nothing is known of that. A failover cannot wait for long.
+func (w *worker) unreadable(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, silenceMax)
+	defer cancel()
+	if verify.LostChunks(ctx, w.home.admin) > 0 {
+		if err := w.readable(ctx); err != nil {
+			return strings.ToValidUTF8(fmt.Sprintf("this cluster cannot read some data, so keep the source, and see 'dfs check --lost': %v", err), "?")
+		}
+	}
+	return ""
 }
 
 // rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has

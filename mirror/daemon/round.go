@@ -120,12 +120,14 @@ func (w *worker) look(ctx context.Context, settings bool) (*mirrorpb.HoldReply, 
 	return reply, err
 }
 
-// sourceTurned reports whether the source has become read-only since the last round, or writable again.
+// sourceTurned reports whether the source has become read-only since the last round, or writable again. A read-only one
+// still takes new settings, and may be switched off at any moment.
 func (w *worker) sourceTurned(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, lookEvery)
 	defer cancel()
-	reply, err := w.look(ctx, false)
-	return err == nil && (reply.DemotedAt > w.state.Base.GetNumber() || reply.DemotedAt == 0 && w.state.Base.GetFinal())
+	final := w.state.Base.GetFinal()
+	reply, err := w.look(ctx, final)
+	return err == nil && (reply.DemotedAt > w.state.Base.GetNumber() || final && (reply.DemotedAt == 0 || !bytes.Equal(w.state.Settings, hash(string(reply.Settings)))))
 }
 
 func (w *worker) round(ctx context.Context, orders *mirrorpb.Orders) error {
@@ -185,6 +187,13 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	}
 	if !slices.Contains(r.Kept, s.Base.GetNumber()) { // a source that was rolled back may use the number again
 		s.Base = nil
+	}
+	if w.isMirror() && !s.Doubted {
+		w.noticeLoss(ctx, r)
+	}
+	if s.Doubted && s.Differs != "" && w.fs.Gateway().Fetcher().Stats().Bytes > 0 {
+		w.stop(cmp.Or(w.save(ctx), errors.New("its cache may hide bytes that the cluster has lost")))
+		return ctx.Err()
 	}
 	if !s.Doubted && bytes.Equal(s.Excluded, w.excluded()) {
 		r.from = s.Base.GetNumber()
@@ -260,7 +269,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 		if !bytes.Equal(s.Settings, hash(string(r.Settings))) {
 			req.Settings = append([]byte{}, r.Settings...)
 		}
-		if !bytes.Equal(s.Excluded, w.excluded()) {
+		if !bytes.Equal(s.Excluded, w.excluded()) && !bytes.Equal(s.Excluded, hashOfPatterns(nil)) {
 			s.OtherExcluded = s.Snapshot
 		}
 		if s.Snapshot != 0 && r.lost > 0 && r.lost >= s.Size/4 {

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"dfs"
 	"dfs/client"
+	"dfs/client/fetch"
 	"dfs/internal/pace"
 	"dfs/mirror/restic"
 	"dfs/mirror/tree"
@@ -25,6 +27,9 @@ const (
 	verifyRetry = 24 * time.Hour
 	slowRate    = 10 << 20 // bytes a second
 )
+
+// searchEvery bounds the searches for the files of the same lost chunks, which old snapshots may keep for weeks.
+const searchEvery = time.Hour
 
 // verification runs beside the rounds, since it may take days.
 type verification struct {
@@ -87,11 +92,20 @@ func (w *worker) newestCopy(ctx context.Context) (tree.Source, error) {
 	if err := w.openRepository(ctx, false); err != nil {
 		return nil, err
 	}
-	last, err := w.lastBackup(ctx)
-	if last == nil {
-		return nil, cmp.Or[error](err, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"})
+	list, err := w.repo.Snapshots(ctx)
+	if errors.Is(err, restic.ErrDamaged) {
+		return nil, fmt.Errorf("a restore of the latest backup fails until you move this file out of the repository: %w", err)
+	} else if err != nil {
+		return nil, askForRepository(err)
 	}
-	return w.repo.Read(*last, ""), nil
+	i := slices.IndexFunc(list, func(x restic.Snapshot) bool { return x.ID.String() == s.Backup })
+	if i < 0 {
+		i = slices.IndexFunc(list, func(x restic.Snapshot) bool { return x.Original.String() == s.Backup })
+	}
+	if i < 0 {
+		return nil, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"}
+	}
+	return w.repo.Read(list[i], ""), nil
 }
 
 func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.Source, slowly bool) error {
@@ -133,4 +147,24 @@ func (w *worker) endVerification(ctx context.Context, err error) {
 		s.VerifyError = strings.ToValidUTF8(err.Error(), "?")
 	}
 	_ = w.save(ctx) // or the worker ends
+}
+
+func (w *worker) readable(ctx context.Context) error {
+	return w.home.read(ctx, func(fs *client.FS) error { return verify.Readable(ctx, w.home.admin, fs, dfs.Ino(w.copy.Folder)) })
+}
+
+// noticeLoss has a round compare everything if this cluster has lost bytes of the mirror.
+func (w *worker) noticeLoss(ctx context.Context, r *round) {
+	s, n := w.state, verify.LostChunks(ctx, w.home.admin)
+	awaited := r.orders.Rounds > s.Tried.Rounds || r.DemotedAt > s.Base.GetNumber()
+	if n == 0 || n == w.lostChunks && time.Since(w.searched) < searchEvery && !awaited {
+		return
+	}
+	err := w.readable(ctx)
+	if w.lostChunks, w.searched = n, time.Now(); err != nil {
+		w.logger.Warn("files of the mirror may be unreadable", "err", err)
+	}
+	if errors.Is(err, fetch.ErrGone) {
+		s.Differs, s.Doubted, s.Round = strings.ToValidUTF8(err.Error(), "?"), true, nil
+	}
 }

@@ -54,6 +54,9 @@ type worker struct {
 	copying, checking atomic.Pointer[meter]
 	check             *verification // nil: none runs
 	checked           time.Time     // when the last one ended, with or without a result
+
+	lostChunks uint64 // of this cluster, when noticeLoss last looked for their files
+	searched   time.Time
 }
 
 func (w *worker) isMirror() bool { return w.copy.Kind == mirrorpb.Copy_MIRROR }

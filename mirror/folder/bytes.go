@@ -189,6 +189,9 @@ func (p *patch) copy(ctx context.Context, off int64, n int) error {
 		return err
 	}
 	has, err := p.readOurs(ctx, off, n)
+	if errors.Is(err, dfs.EIO) { // the cluster has lost them, and the source has not
+		has, err = 0, nil
+	}
 	from := 0 // of the pages that differ
 	for i := 0; i < has && err == nil; i += dfs.PageBytes {
 		if end := min(i+dfs.PageBytes, n); end <= has && bytes.Equal(w.ours[i:end], w.theirs[i:end]) {

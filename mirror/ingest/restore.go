@@ -46,6 +46,10 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := j.run(ctx, b); err != nil {
 		return Restored{}, err
 	}
+	whole := path.Clean("/"+string(j.Only)) == "/"
+	if whole {
+		b.settings = settings.WithoutExcluded(ctx, fs, j.top.Ino, b.settings, j.Exclude)
+	}
 	for _, why := range settings.LostVersions(b.settings, string(j.Only)) {
 		if j.policies {
 			j.lose(".", why)
@@ -53,7 +57,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 			j.note("%v", why)
 		}
 	}
-	if j.DryRun || path.Clean("/"+string(j.Only)) != "/" {
+	if j.DryRun || !whole {
 		return Restored{}, nil
 	}
 	if !j.policies {

@@ -10,8 +10,11 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/adminclient"
 	"dfs/internal/cli"
+	"dfs/internal/transfer"
 	"dfs/mirror/folder"
+	"dfs/mirror/verify"
 )
 
 // findTarget follows no symlink, because any user may have put one there.
@@ -37,6 +40,18 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 }
 
 func (j *job) targetHasFiles() bool { return len(j.missing) == 0 && j.top.Size > 0 }
+
+// NoticeLoss sets Checksum if the cluster may have lost bytes of the target, for which the manifest would still vouch.
+func NoticeLoss(ctx context.Context, admin *adminclient.Client, fs *client.FS, spec *transfer.Job, tell func(transfer.Event)) {
+	j := &job{Job: *spec, fs: fs, listener: tell}
+	if j.Checksum || !j.Confirmed || j.findTarget(ctx) != nil || !j.targetHasFiles() || verify.LostChunks(ctx, admin) == 0 {
+		return
+	}
+	if err := verify.Readable(ctx, admin, fs, j.top.Ino); err != nil {
+		spec.Checksum = true
+		j.note("the cluster cannot read some data, so this run compares all bytes, and replaces what is unreadable: %v", err)
+	}
+}
 
 // claimTarget creates the target, and keeps other jobs out of it. They would take each other's temporary files.
 func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error) {

@@ -104,13 +104,21 @@ type Repo struct {
 	index   *index
 }
 
+// All repositories share these, since they keep many MiB of tables and buffers.
+var (
+	sharedEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(uploadsMax), zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
+	})
+	sharedDecoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blobBytesMax)) })
+)
+
 func newRepo(s store.Store) (*Repo, error) {
 	r := &Repo{store: s, loading: make(chan struct{}, 1), index: newIndex(),
 		sizes: sizes{small: 1 << 20, border: 1 << 30, large: 8 << 20, pack: 16 << 20}}
 	var err error
-	r.encoder, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(uploadsMax), zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
+	r.encoder, err = sharedEncoder()
 	if err == nil {
-		r.decoder, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blobBytesMax))
+		r.decoder, err = sharedDecoder()
 	}
 	return r, err
 }

@@ -20,6 +20,8 @@ type Snapshot struct {
 	Path string // the first one, if restic has saved several
 	Host string
 	Tags []string
+
+	Original ID // its first id, if restic has changed its tags or its files
 }
 
 // HostOf returns the Host of a cluster's backups. restic forget groups by it, so it must not depend on where the daemon runs.
@@ -36,10 +38,12 @@ type snapshotFile struct {
 	Host    string    `json:"hostname,omitempty"`
 	Tags    []string  `json:"tags,omitempty"`
 	Program string    `json:"program_version,omitempty"`
+
+	Original ID `json:"original,omitzero"`
 }
 
 func (f *snapshotFile) snapshot(id ID) Snapshot {
-	return Snapshot{ID: id, Time: f.Time, Path: cmp.Or(f.Paths...), Host: f.Host, Tags: slices.Clone(f.Tags)}
+	return Snapshot{ID: id, Time: f.Time, Path: cmp.Or(f.Paths...), Host: f.Host, Tags: slices.Clone(f.Tags), Original: f.Original}
 }
 
 // Snapshots returns all snapshots, the oldest first, and loads only those that are new to it.

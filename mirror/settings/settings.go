@@ -21,6 +21,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/adminclient"
+	"dfs/internal/exclude"
 	"dfs/internal/wait"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -52,6 +53,32 @@ func decode(encoded []byte) *mirrorpb.Settings {
 
 // Lacks returns the patterns of files that a copy lacks because its source was a mirror.
 func Lacks(encoded []byte) [][]byte { return decode(encoded).Lacks }
+
+// WithoutExcluded drops the settings of the folders that are missing below top because a copy has left them out.
+func WithoutExcluded(ctx context.Context, fs *client.FS, top dfs.Ino, encoded []byte, patterns [][]byte) []byte {
+	s := &mirrorpb.Settings{}
+	if proto.Unmarshal(encoded, s) != nil || len(patterns)+len(s.Lacks) == 0 {
+		return encoded
+	}
+	leftOut := func(at []byte) bool {
+		for p := path.Clean("/" + string(at)); p != "/"; p = path.Dir(p) {
+			if exclude.Matches(patterns, p) || exclude.Matches(s.Lacks, p) {
+				_, err := find(ctx, fs, top, string(at))
+				return errors.Is(err, dfs.ENOENT)
+			}
+		}
+		return false
+	}
+	s.Trash, s.Schedules, s.HistoryLimits = drop(s.Trash, leftOut), drop(s.Schedules, leftOut), drop(s.HistoryLimits, leftOut)
+	s.Aging, s.Quotas, s.Buckets = drop(s.Aging, leftOut), drop(s.Quotas, leftOut), drop(s.Buckets, leftOut)
+	s.Versioned = slices.DeleteFunc(s.Versioned, leftOut)
+	encoded, _ = proto.Marshal(s) // what was just decoded can be encoded
+	return encoded
+}
+
+func drop[T interface{ GetPath() []byte }](list []T, at func([]byte) bool) []T {
+	return slices.DeleteFunc(list, func(x T) bool { return at(x.GetPath()) })
+}
 
 // Classes returns the names that the source has for its classes of disks.
 func Classes(encoded []byte) dfs.Classes { return decode(encoded).Classes }

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/fetch"
 	"dfs/internal/exclude"
 	"dfs/mirror/tree"
 	"dfs/object"
@@ -164,7 +165,11 @@ func (c *comparer) bytesDiffer(ctx context.Context, want, have *tree.Record) (st
 	for _, r := range ranges {
 		for off = max(off, r.Off); off < r.End; {
 			n := min(r.End-off, blockBytes)
-			if err := cmp.Or(c.Pace(ctx, int(n)), want.Content.ReadAt(ctx, c.want[:n], off), have.Content.ReadAt(ctx, c.have[:n], off)); err != nil {
+			if err := cmp.Or(c.Pace(ctx, int(n)), want.Content.ReadAt(ctx, c.want[:n], off)); err != nil {
+				return "", err
+			} else if err := have.Content.ReadAt(ctx, c.have[:n], off); errors.Is(err, fetch.ErrGone) {
+				return "the copy has lost its bytes", nil
+			} else if err != nil {
 				return "", err
 			} else if !bytes.Equal(c.want[:n], c.have[:n]) {
 				return fmt.Sprintf("some of the %d bytes at %d differ", n, off), nil

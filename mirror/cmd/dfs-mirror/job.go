@@ -69,10 +69,13 @@ func serve(verb string) error {
 		return err
 	}
 	tell := func(e transfer.Event) { _ = out.Encode(e) } // if dfs is gone, the input ends too
+	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
+	defer admin.Close()
+	ingest.NoticeLoss(ctx, admin, fs, &job, tell)
 	if verb == transfer.Import {
 		err = ingest.Import(ctx, fs, job, tell)
 	} else {
-		err = restore(ctx, fs, job, tell)
+		err = restore(ctx, admin, fs, job, tell)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted: the same command goes on from here")
@@ -80,9 +83,7 @@ func serve(verb string) error {
 	return cmp.Or(err, fs.Close())
 }
 
-func restore(ctx context.Context, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
-	admin := adminclient.New(adminclient.Config{Masters: job.Masters, Keys: fs.Keys(), Timeout: max(job.Timeout, time.Minute)})
-	defer admin.Close()
+func restore(ctx context.Context, admin *adminclient.Client, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
 	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino, since time.Time) (func(*dfs.Attr) bool, [][]byte, error) {
 		return settings.Granted(ctx, admin, top, since)
 	}, tell)

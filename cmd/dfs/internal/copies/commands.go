@@ -113,7 +113,7 @@ func (g *verbs) newRemove() *cobra.Command {
 		fmt.Fprintln(cmd.ErrOrStderr(), map[mirrorpb.Copy_Kind]string{
 			mirrorpb.Copy_BACKUP:   "The repository stays. The cluster forgets its password, so keep yours.",
 			mirrorpb.Copy_MIRROR:   "The folder becomes writable, and its snapshots stay. Its set-id programs and devices then work. Only 'dfs mirror promote' would give it the source's quotas, trash rules, schedules and buckets. Run this at the source too.",
-			mirrorpb.Copy_SOURCE:   "The folder will be writable. A mirror that still follows reads everything again, unless you revoke its certificate.",
+			mirrorpb.Copy_SOURCE:   "The folder will be writable, unless it is demoted for another mirror too. A mirror that still follows reads everything again, unless you revoke its certificate.",
 			mirrorpb.Copy_PROMOTED: "Its snapshots stay, and expire no more. A rejoin of the old source will read everything.",
 		}[c.Kind])
 		if err := command.Confirm(cmd, g.yes); err != nil {

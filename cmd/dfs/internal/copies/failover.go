@@ -22,7 +22,7 @@ func (g *verbs) newPromote() *cobra.Command {
 		Use:   "promote",
 		Short: "Make a mirror writable, and stop following its source",
 		Long: `Undoes half a round, sets the quotas, schedules and buckets of the source, and makes the folder
-writable. It does not ask the source. To lose nothing, run 'dfs mirror demote' there first.
+writable. It does not need the source. To lose nothing, run 'dfs mirror demote' there first.
 
 At a demoted source, this makes the folder writable again.`,
 		Example: "  dfs mirror promote /mnt/dfs/site\n  dfs mirror promote /mnt/dfs/site --at 14:05",
@@ -60,12 +60,12 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 		fmt.Fprintf(hints, "warning: it lacks what the mirror has excluded: %q\n", c.Plan.Exclude)
 	}
 	if c.State.Base.GetFinal() {
-		fmt.Fprintln(hints, "The source was demoted then. So no change is lost, unless 'dfs mirror promote' has run there since.")
+		fmt.Fprintln(hints, "The source was demoted then. So no change is lost, unless it has become writable or got other settings since it last answered.")
 	} else {
 		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
-	if req.Snapshot != 0 {
+	if req.Snapshot != 0 || len(c.State.Settings) == 0 {
 		fmt.Fprintln(hints, "The permissions are those of then, so repeat later restrictions. Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled.")
 	}
 	if c.State.Note != "" {

@@ -1,0 +1,148 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs/client"
+	"dfs/internal/transfer"
+	"dfs/mirror/ingest"
+	"dfs/mirror/settings"
+	"dfs/mirror/store"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
+)
+
+// rot damages each chunk of the cluster.
+func (s *testSite) rot() {
+	check(s.fs.Sync(s.Context()))
+	time.Sleep(2 * time.Minute)
+	chunks, drive := s.c.ChunkServer("chunk-1").Store(), s.c.Disk("chunk-1")
+	for _, id := range chunks.Chunks() {
+		name := must(chunks.Path(id, 0))
+		for off := int64(100_000); off < must(drive.Stat(name)).Size; off += 500_000 {
+			check(drive.Flip(name, off, byte(1+time.Now().Minute())))
+		}
+	}
+	drive.Evict()
+}
+
+func (s *testSite) tryRead(name string) error {
+	return s.read(s.Context(), func(fs *client.FS) error {
+		_, err := fs.ReadFile(s.Context(), root, "/top/"+name)
+		return err
+	})
+}
+
+// lose also lets the cluster know.
+func (s *testSite) lose(name string) {
+	s.Helper()
+	if s.rot(); s.tryRead(name) == nil {
+		s.Fatalf("%s is still readable", name)
+	}
+	time.Sleep(30 * time.Second)
+}
+
+func TestMirrorRepairsWhatItsClusterHasLost(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		want := source.tree(0)
+		target.rot()
+		if wrong := target.verify(id); !strings.Contains(wrong, "has lost its bytes") {
+			t.Errorf("verify says %q", wrong)
+		}
+		target.has(target.now(id).Snapshot, want)
+		target.lose("large")
+		target.has(target.now(id).Snapshot, want)
+		source.lose("large")
+		if note := target.promote(id).Note; note != "" {
+			t.Errorf("only old snapshots are damaged, but: %s", note)
+		}
+		back := source.follow(target, true, 0)
+		source.has(source.now(back).Snapshot, want)
+		source.lose("large")
+		if note := source.promote(back).Note; !strings.Contains(note, "/top/large") {
+			t.Errorf("the note is %q", note)
+		}
+	})
+}
+
+func TestRestoreReplacesWhatTheClusterHasLost(t *testing.T) {
+	withMirror(t, func(t *testing.T, s, _ *testSite, _ uint64) {
+		s.now(s.backUp("secret"))
+		dir := t.TempDir()
+		var save func(string)
+		save = func(at string) {
+			list, err := s.vault.ReadDir("/vault/" + at)
+			if err != nil {
+				check(os.MkdirAll(filepath.Dir(filepath.Join(dir, at)), 0o700))
+				check(os.WriteFile(filepath.Join(dir, at), must(store.NewFolder(s.vault, "/vault").Get(t.Context(), at, 8<<20)), 0o600))
+			}
+			for _, e := range list {
+				save(filepath.Join(at, e.Name))
+			}
+		}
+		save("")
+		job := transfer.Job{Source: []byte(dir), Path: []byte("/top"), Password: []byte("secret"), Manifest: []byte(t.TempDir()), Confirmed: true, NewReaders: true}
+		restore := func() {
+			fs := must(s.dial(t.Context(), 0, nil))
+			defer fs.Close()
+			ingest.NoticeLoss(t.Context(), s.admin, fs, &job, func(transfer.Event) {})
+			must(ingest.Restore(t.Context(), fs, job, nil, func(transfer.Event) {}))
+		}
+		restore()
+		s.lose("large")
+		restore()
+		if err := s.tryRead("large"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestSettingsOfADemotedSourceStillTravel(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		source.order(id, mirrorpb.ControlRequest_DEMOTE)
+		target.now(id)
+		for i, then := range []func(){func() { time.Sleep(10 * time.Second) }, func() { target.promote(id) }} {
+			must(callAdmin(t.Context(), source.site, adminpb.AdminClient.SetTrash, &adminpb.SetTrashRequest{Ino: source.top, Rule: &adminpb.TrashRule{KeepSeconds: 777, All: i > 0}}))
+			then()
+			if got := decoded(target.settings()).Trash; len(got) != 1 || got[0].All != (i > 0) {
+				t.Errorf("after change %d the rules are %v", i, got)
+			}
+		}
+	})
+}
+
+func decoded(encoded []byte) *mirrorpb.Settings {
+	s := &mirrorpb.Settings{}
+	check(proto.Unmarshal(encoded, s))
+	return s
+}
+
+func TestOnlyExcludedFoldersMayLackTheirSettings(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, _ *testSite, _ uint64) {
+		all := &mirrorpb.Settings{Quotas: []*mirrorpb.Settings_Quota{{Path: []byte("/scratch/ann")}, {Path: []byte("/top")}, {Path: []byte("/gone")}}}
+		left := decoded(settings.WithoutExcluded(t.Context(), source.fs, source.fs.Root(), must(proto.Marshal(all)), [][]byte{[]byte("/scratch"), []byte("top")}))
+		if all.Quotas = all.Quotas[1:]; !proto.Equal(left, all) {
+			t.Errorf("left: %v", left)
+		}
+	})
+}
+
+func TestVerificationNamesADamagedOlderBackup(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, _ *testSite, _ uint64) {
+		id := source.backUp("secret")
+		older := source.now(id).Backup
+		source.write("new", 1)
+		source.now(id)
+		check(source.vault.Flip("/vault/snapshots/"+older, 20, 1))
+		source.vault.Evict()
+		if wrong := source.verify(id); !strings.Contains(wrong, older) {
+			t.Errorf("verify says %q", wrong)
+		}
+	})
+}
