@@ -207,7 +207,7 @@ func (b *backup) leave(ctx context.Context) (err error) {
 		t = &top{Node: *f.node, Tags: b.tags}
 		t.Node.Subtree = ID{}
 		if len(f.record.Settings) > 0 {
-			t.Settings = b.repo.encoder.EncodeAll(f.record.Settings, nil)
+			t.Settings = b.repo.encoder.encode(f.record.Settings, nil)
 		}
 	}
 	if depth == 0 || len(f.changes) > 0 || !f.record.InBase {

@@ -147,7 +147,7 @@ func (r *Repo) encodePack(t blobType, d draft) (data []byte, blobs []indexedBlob
 	for i, content := range d.plain {
 		b, code := indexedBlob{ID: d.ids[i], Type: t, Off: uint32(len(data))}, byte(t)
 		if r.config.compresses() {
-			compressed = r.encoder.EncodeAll(content, compressed[:0])
+			compressed = r.encoder.encode(content, compressed[:0])
 			b.Uncompressed, code, content = uint32(len(content)), code+compressedType, compressed
 		}
 		data, d.plain[i] = r.key.seal(data, content), nil

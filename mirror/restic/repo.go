@@ -92,7 +92,7 @@ type Repo struct {
 	key     *key
 	config  config
 	sizes   sizes
-	encoder *zstd.Encoder
+	encoder encoders
 	decoder *zstd.Decoder
 
 	snapshots  sync.Map // Snapshot by ID
@@ -104,22 +104,23 @@ type Repo struct {
 	index   *index
 }
 
-// All repositories share these, since they keep many MiB of tables and buffers.
-var (
-	sharedEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(uploadsMax), zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false))
-	})
-	sharedDecoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blobBytesMax)) })
-)
+// encoders are freed between rounds, since each has some MiB of tables and buffers.
+type encoders struct{ idle sync.Pool }
+
+func (p *encoders) encode(plain, to []byte) []byte {
+	e, has := p.idle.Get().(*zstd.Encoder)
+	if !has {
+		e, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithEncoderCRC(false)) // the options are valid
+	}
+	defer p.idle.Put(e)
+	return e.EncodeAll(plain, to)
+}
 
 func newRepo(s store.Store) (*Repo, error) {
 	r := &Repo{store: s, loading: make(chan struct{}, 1), index: newIndex(),
 		sizes: sizes{small: 1 << 20, border: 1 << 30, large: 8 << 20, pack: 16 << 20}}
 	var err error
-	r.encoder, err = sharedEncoder()
-	if err == nil {
-		r.decoder, err = sharedDecoder()
-	}
+	r.decoder, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blobBytesMax))
 	return r, err
 }
 
@@ -337,7 +338,7 @@ func (r *Repo) save(ctx context.Context, dir string, v any) (ID, error) {
 		return ID{}, err
 	}
 	if r.config.compresses() {
-		plain = r.encoder.EncodeAll(plain, []byte{compressedFile})
+		plain = r.encoder.encode(plain, []byte{compressedFile})
 	}
 	sealed := r.key.seal(nil, plain)
 	id := hash(sealed)
