@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/ungated"
 	"dfs/meta"
 	"dfs/meta/replica"
 	"dfs/meta/store"
@@ -62,9 +63,9 @@ func (g *Group) Failure(err error) error {
 
 // Read does a linearizable read. The caller of a request sees its area only.
 func (g *Group) Read(ctx context.Context, fn func(meta.View) error) error {
-	if area, ungated := rpc.Identity(ctx).Area, rpc.IsUngated(ctx); area != 0 || ungated {
+	if area, plain := rpc.Identity(ctx).Area, ungated.Is(ctx); area != 0 || plain {
 		return g.Failure(g.node.Read(ctx, func(v meta.View) error {
-			v.Ungated = ungated
+			v.Ungated = plain
 			return fn(v.Within(area))
 		}))
 	}

@@ -14,11 +14,11 @@ import (
 	"dfs/client"
 	"dfs/client/fetch"
 	"dfs/internal/pace"
+	"dfs/internal/ungated"
 	"dfs/mirror/restic"
 	"dfs/mirror/tree"
 	"dfs/mirror/verify"
 	"dfs/proto/mirrorpb"
-	"dfs/rpc"
 )
 
 // A mirror is also verified without an order. A backup is not, since reading a bucket can cost money.
@@ -123,7 +123,7 @@ func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.S
 			return cmp.Or(w.pace(ctx, n), slow.Wait(ctx, time.Now(), max(n, 64<<10), func() int64 { return slowRate }))
 		}
 	}
-	err = w.source.read(ctx, func(fs *client.FS) error { return verify.Compare(rpc.Ungated(ctx), fs, all.Top(), copied, o) })
+	err = w.source.read(ctx, func(fs *client.FS) error { return verify.Compare(ungated.With(ctx), fs, all.Top(), copied, o) })
 	if d, differs := errors.AsType[*verify.Difference](err); differs && d.What == verify.Surplus {
 		if now, failure := w.source.delta(ctx, folder, base, base, nil); failure == nil && now.Purged() {
 			return fmt.Errorf("a purge has changed the snapshot of the last round: run 'dfs %s now' first", w.copy.Noun())
