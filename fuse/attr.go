@@ -54,6 +54,8 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (aga
 	if a.Ino.InSnapshot() {
 		out.Generation = a.Change
 		fs.unveil(a)
+	} else if a.IsDir() {
+		out.Generation = fs.places.turn(out.NodeId, false)
 	}
 	fillAttr(&out.Attr, a)
 	out.SetAttrTimeout(fs.keepFor(a, view.Request{Certain: !again && !fs.views.Knows(a.Ino)}))

@@ -20,7 +20,7 @@ type places struct {
 
 // keptPlace is a place in the takeover state. The next process needs no name: it only has to notice another folder.
 type keptPlace struct {
-	node   atomic.Uint64 // 0: it is free
+	node   atomic.Uint64 // 0: it is free. A plain node has place.life where a stand-in has its counter
 	folder atomic.Uint64 // 0: neither this one nor any later one was ever used
 }
 
@@ -40,8 +40,10 @@ func (p *places) keepIn(t *TakeoverState) {
 		k := &all[i]
 		if p.kept = all[:i+1]; k.node.Load() == 0 {
 			p.free = append(p.free, k)
+		} else if node := k.node.Load(); route(node)&routeBits != 0 {
+			p.of[node] = place{entry: entry{folder: k.folder.Load()}, kept: k}
 		} else {
-			p.of[k.node.Load()] = place{entry: entry{folder: k.folder.Load()}, kept: k}
+			p.of[node&(1<<standInShift-1)] = place{entry: entry{folder: k.folder.Load()}, life: uint16(node >> standInShift), kept: k}
 		}
 	}
 }
@@ -73,6 +75,7 @@ type entry struct {
 type place struct {
 	entry
 	unsure bool       // the kernel had it in another folder before, and may still have it there
+	life   uint16     // odd while this kernel has removed the folder; else its generation
 	kept   *keptPlace // may be nil
 }
 
@@ -107,12 +110,12 @@ func (p *places) tell(node uint64, e entry, sure bool) {
 
 // +checklocks:p.mu
 func (p *places) putLocked(node uint64, e entry, unsure bool) {
-	p.removeLocked(node)
-	if p.of == nil {
+	life := p.of[node].life
+	if p.removeLocked(node); p.of == nil {
 		p.of, p.at = map[uint64]place{}, map[entry]uint64{}
 	}
 	e.name = strings.Clone(e.name)
-	p.of[node], p.at[e] = place{e, unsure, p.keepLocked(node, e.folder)}, node
+	p.of[node], p.at[e] = place{e, unsure, life, p.keepLocked(node|uint64(life)<<standInShift, e.folder)}, node
 }
 
 // +checklocks:p.mu
@@ -143,14 +146,38 @@ func (p *places) renamed(from, to entry, exchange bool) {
 	}
 	if target != 0 && exchange {
 		p.putLocked(target, from, p.of[target].unsure)
+	} else if target != source {
+		p.turnLocked(target, true)
 	}
 }
 
-// forget notes that the kernel has forgotten a node.
+// turn notes whether this kernel has removed a folder, and returns its generation. A removed folder stays empty for good while a
+// program holds it. So one that comes back from the trash needs a new generation, for which the kernel makes a new inode.
+func (p *places) turn(node uint64, removed bool) (generation uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.turnLocked(node, removed)
+}
+
+// +checklocks:p.mu
+func (p *places) turnLocked(node uint64, removed bool) uint64 {
+	x, known := p.of[node]
+	if known && node>>standInShift == 0 && removed != (x.life%2 == 1) {
+		if x.life = (x.life + 1) % standInCount; x.kept != nil {
+			x.kept.node.Store(node | uint64(x.life)<<standInShift)
+		}
+		p.of[node] = x
+	}
+	return uint64(x.life)
+}
+
+// forget notes that the kernel has forgotten a node. A new generation stays, because the kernel may mean the inode before it.
 func (p *places) forget(node uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.removeLocked(node)
+	if p.of[node].life < 2 {
+		p.removeLocked(node)
+	}
 }
 
 // above reports whether the kernel has a node above a folder, or as that folder.

@@ -7,6 +7,14 @@ func (fs *fileSystem) Rmdir(cancel <-chan struct{}, header *gofuse.InHeader, nam
 	r := fs.begin(opRmdir, cancel, header)
 	defer r.end(&status)
 	r.facts.Name = name
+	node := fs.places.nodeAt(entry{header.NodeId, name})
+	if node == 0 { // the kernel has the name from an earlier process
+		attr, _ := fs.client.Lookup(r, fs.cred(header), fs.ino(header.NodeId), name) // the removal has the same error
+		node = fs.node(attr.Ino)
+	}
 	err := r.once(func() error { return fs.client.Rmdir(r, fs.remover(header), fs.ino(header.NodeId), name) }, nil)
-	return r.status(fs.durable(r, err))
+	if err = fs.durable(r, err); err == nil {
+		fs.places.turn(node, true)
+	}
+	return r.status(err)
 }
