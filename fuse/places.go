@@ -146,8 +146,6 @@ func (p *places) renamed(from, to entry, exchange bool) {
 	}
 	if target != 0 && exchange {
 		p.putLocked(target, from, p.of[target].unsure)
-	} else if target != source {
-		p.turnLocked(target, true)
 	}
 }
 
@@ -156,11 +154,6 @@ func (p *places) renamed(from, to entry, exchange bool) {
 func (p *places) turn(node uint64, removed bool) (generation uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.turnLocked(node, removed)
-}
-
-// +checklocks:p.mu
-func (p *places) turnLocked(node uint64, removed bool) uint64 {
 	x, known := p.of[node]
 	if known && node>>standInShift == 0 && removed != (x.life%2 == 1) {
 		if x.life = (x.life + 1) % standInCount; x.kept != nil {
