@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"sync"
+	"time"
 
 	"dfs"
 	"dfs/chunk/record"
@@ -12,6 +13,9 @@ import (
 const (
 	backlogBytes   = 64 << 20 // of one disk. Beyond it a caller writes its record itself, which slows the sender
 	backlogRecords = 8        // in one write
+	streamMark     = 16 << 20 // takes the place of markEvery: each mark costs a hard disk a seek
+
+	syncDelayMax = 50 * time.Millisecond // after writing for so long, a sync follows: a slow disk must not seem to stall
 )
 
 // backlog is the last records of a fragment, which its file does not have yet. With it the server receives, writes and syncs
@@ -55,6 +59,12 @@ func (b *backlog) next(written int) []lentRecord {
 	return b.records[:min(len(b.records), backlogRecords)]
 }
 
+func (b *backlog) len() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.records)
+}
+
 // await waits until the backlog is empty.
 func (b *backlog) await() {
 	b.mu.Lock()
@@ -90,7 +100,7 @@ func (s *Store) postpone(c *fragment, h record.Header, r *Record, done func(uint
 		c.volume.backlogs.Add(-n)
 		return false
 	}
-	lent := lentRecord{waiter{end: h.Offset + h.Space(), done: done}, h.Offset, headPage(h), r.Data, c.dueMark(markEvery), r.Release}
+	lent := lentRecord{waiter{end: h.Offset + h.Space(), done: done}, h.Offset, headPage(h), r.Data, c.dueMark(streamMark), r.Release}
 	if r.Release, c.marked = nil, max(c.marked, lent.mark); c.backlog.add(lent) {
 		file := s.files.use(c, nil) // it stays open, because a restore may give its name to another file
 		c.users.Add(1)
@@ -105,23 +115,31 @@ func (s *Store) postpone(c *fragment, h record.Header, r *Record, done func(uint
 
 // writeBacklog writes until the backlog is empty, and leaves the answers to the sync loop. A failed write ends the chunk,
 // because the store has accepted the records behind it.
+//
+// A sync between two writes costs a hard disk two seeks, as much as 3 MiB. So a few records wait for those behind them.
+// More than backlogRecords do not, or the sender's window would run empty.
 func (s *Store) writeBacklog(c *fragment, file disk.File) {
+	var waiters []waiter
+	began := time.Now()
 	for records := c.backlog.next(0); len(records) > 0; records = c.backlog.next(len(records)) {
 		if c.failure() == nil {
 			if err := writeLent(file, c.id, records); err != nil {
 				s.fail(c, err)
 			}
 		}
-		var waiters []waiter
 		for _, r := range records {
 			c.volume.backlogs.Add(-int64(len(r.data)))
 			pages.Put(r.head)
 			r.release()
 			waiters = append(waiters, r.waiter)
 		}
+		if c.backlog.len() > len(records) && len(waiters) < backlogRecords && time.Since(began) < syncDelayMax {
+			continue
+		}
 		if loop := s.enqueue(c, waiters...); loop != nil {
 			go loop()
 		}
+		waiters, began = waiters[:0], time.Now()
 	}
 }
 

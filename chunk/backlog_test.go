@@ -90,6 +90,22 @@ func TestRequestsKeepTheirOrderBehindABacklog(t *testing.T) {
 	})
 }
 
+func TestRecordsOfAStreamShareSyncsUnlessTheDiskIsSlow(t *testing.T) {
+	for delay, want := range map[time.Duration]uint64{time.Millisecond: 1, 100 * time.Millisecond: 2} {
+		withLender(t, func(t *testing.T, l *lender) {
+			l.disk.Fail(disk.Rule{Op: disk.OpWrite, Path: fragmentFiles, Delay: delay})
+			before := l.store.Stats().Syncs
+			l.send(1)
+			time.Sleep(delay / 2)
+			l.send(3)
+			l.stored(t)
+			if got := l.store.Stats().Syncs - before; got != want {
+				t.Errorf("writes of %v: %d syncs, want %d", delay, got, want)
+			}
+		})
+	}
+}
+
 func TestBacklogsOfASlowDiskAreBounded(t *testing.T) {
 	withLender(t, func(t *testing.T, l *lender) {
 		l.disk.Fail(disk.Rule{Op: disk.OpWrite, Path: fragmentFiles, Delay: time.Millisecond})

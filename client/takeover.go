@@ -76,7 +76,10 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc)
+			var err error
+			if !in.striped() { // an open would recall that lease, and so wait for a write that this process does not serve yet
+				err = in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc)
+			}
 			if errors.Is(err, dfs.EPERM) || errors.Is(err, dfs.EACCES) { // a descriptor outlives a chattr or chmod
 				err = in.open(ctx, dfs.Cred{UID: opens[i].Cred.UID, GID: opens[i].Cred.GID, Checked: true}, flagRead)
 			}

@@ -22,6 +22,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/fuse/internal/device"
+	"dfs/internal/input"
 	"dfs/internal/mountinfo"
 )
 
@@ -163,7 +164,7 @@ func (cfg *Config) where() (string, error) {
 	if cfg.Device != nil {
 		return cfg.Mountpoint, nil
 	}
-	mountpoint, err := filepath.Abs(cfg.Mountpoint)
+	mountpoint, err := input.Path(cfg.Mountpoint)
 	if err != nil {
 		return "", err
 	}

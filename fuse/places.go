@@ -152,6 +152,9 @@ func (p *places) renamed(from, to entry, exchange bool) {
 // turn notes whether this kernel has removed a folder, and returns its generation. A removed folder stays empty for good while a
 // program holds it. So one that comes back from the trash needs a new generation, for which the kernel makes a new inode.
 func (p *places) turn(node uint64, removed bool) (generation uint64) {
+	if x, known, _ := p.find(node, entry{}); !known || removed == (x.life%2 == 1) {
+		return uint64(x.life)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	x, known := p.of[node]

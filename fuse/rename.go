@@ -16,6 +16,8 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 	}
 	from, to := fs.ino(input.NodeId), fs.ino(input.Newdir)
 	fromLease, toLease := fs.client.NameLease(from), fs.client.NameLease(to)
+	source, target := entry{input.NodeId, name}, entry{input.Newdir, newName}
+	victim := r.victim(&input.InHeader, to, newName, input.Flags == 0 && fs.places.has(target))
 	err := r.once(func() error {
 		if err := r.recheckChange(to, newName); err != nil {
 			return err
@@ -23,7 +25,7 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 		return fs.client.Rename(r, fs.remover(&input.InHeader), from, name, to, newName, input.Flags)
 	}, nil)
 	if err == nil {
-		source, target := entry{input.NodeId, name}, entry{input.Newdir, newName}
+		fs.places.turn(uint64(victim.Ino), true)
 		fs.places.renamed(source, target, input.Flags&dfs.RenameExchange != 0)
 		fs.last.renamesIn(source.folder).Add(1)
 		fs.last.renamesIn(target.folder).Add(1)

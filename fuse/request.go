@@ -180,8 +180,7 @@ func (r *request) status(err error) gofuse.Status {
 	if err == nil {
 		return gofuse.OK
 	}
-	var errno dfs.Errno
-	if errors.As(err, &errno) {
+	if errno, is := errors.AsType[dfs.Errno](err); is {
 		return gofuse.Status(errno)
 	}
 	if client.IsRevoked(err) {
@@ -222,13 +221,14 @@ func (fs *fileSystem) permitted(h *gofuse.InHeader) dfs.Cred {
 }
 
 // remover is cred for a request that removes a name. The trash notes the user, and only root may remove a snapshot.
+// The user who removes a folder also tells whether an mv of it has succeeded, which closes its old versions.
 func (fs *fileSystem) remover(h *gofuse.InHeader) dfs.Cred {
 	c := fs.cred(h)
 	switch {
 	case h.Uid != caller.NoID || !c.Checked:
 	case fs.ino(h.NodeId).IsHidden():
 		c.UID = fs.callers.RightsOf(h.Pid).UID
-	case fs.client.Rules()&dfs.RuleTrash != 0:
+	case fs.client.Rules()&dfs.RuleTrash != 0, h.Opcode == device.CodeRmdir:
 		c.UID = fs.callers.UserOf(h.Pid)
 	}
 	return c

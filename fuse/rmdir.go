@@ -1,9 +1,9 @@
 package fuse
 
 import (
-	"dfs"
-
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"dfs"
 )
 
 // Rmdir removes an empty folder.
@@ -11,13 +11,18 @@ func (fs *fileSystem) Rmdir(cancel <-chan struct{}, header *gofuse.InHeader, nam
 	r := fs.begin(opRmdir, cancel, header)
 	defer r.end(&status)
 	r.facts.Name = name
-	var victim dfs.Attr // places may be out of date, and a new generation would break a folder that is in use
-	if folder := fs.ino(header.NodeId); fs.client.Rules()&dfs.RuleTrash != 0 && !folder.IsHidden() {
-		victim, _ = fs.client.Lookup(r, fs.cred(header), folder, name) // the removal has the same error
-	}
+	victim := r.victim(header, fs.ino(header.NodeId), name, true)
 	err := r.once(func() error { return fs.client.Rmdir(r, fs.remover(header), fs.ino(header.NodeId), name) }, nil)
 	if err = fs.durable(r, err); err == nil {
 		fs.places.turn(uint64(victim.Ino), true)
 	}
 	return r.status(err)
+}
+
+// victim returns the folder that a request may put into the trash. places can be out of date, and turn breaks a folder in use.
+func (r *request) victim(h *gofuse.InHeader, folder dfs.Ino, name string, removesOne bool) (a dfs.Attr) {
+	if removesOne && r.fs.client.Rules()&dfs.RuleTrash != 0 && !folder.IsHidden() {
+		a, _ = r.fs.client.Lookup(r, r.fs.cred(h), folder, name) // the request has the same error
+	}
+	return a
 }

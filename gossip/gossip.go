@@ -176,7 +176,6 @@ func listConfig(cfg Config) *memberlist.Config {
 	mc.Name = cfg.Self.ID.String()
 	mc.Label = "dfs-" + cfg.Self.Cluster.String()
 	mc.Logger = log.New(logWriter{cfg.Logger}, "", 0)
-	mc.Transport = lasting{cfg.Transport}
 	mc.TCPTimeout = streamTimeout
 	mc.ProbeInterval, mc.ProbeTimeout = probeInterval, probeTimeout
 	mc.SuspicionMult, mc.SuspicionMaxTimeoutMult = suspicionMult, suspicionMaxMult

@@ -123,7 +123,9 @@ func (n *Node) renew(s state) error {
 			return fmt.Errorf("gossip: %w", err)
 		}
 	}
-	mc := listConfig(n.cfg)
+	mc, ready := listConfig(n.cfg), make(chan struct{})
+	defer close(ready)
+	mc.Transport = lasting{n.cfg.Transport, ready}
 	mc.Delegate, mc.Events, mc.Alive, mc.Merge, mc.Conflict = d, d, d, d, d
 	if err := s.configure(mc); err != nil {
 		return fmt.Errorf("gossip: %w", err)
@@ -147,11 +149,27 @@ func (n *Node) current() *memberlist.Memberlist {
 }
 
 // lasting is a transport that does not end with its memberlist.
-type lasting struct{ Transport }
+//
+// It delivers nothing until memberlist.Create has returned. News of this member's former list could else overtake the new
+// list's own first word. That list would count itself as dead, forget itself, and panic at the next update.
+type lasting struct {
+	Transport
+	ready <-chan struct{}
+}
 
 var _ memberlist.NodeAwareTransport = lasting{}
 
 func (lasting) Shutdown() error { return nil }
+
+func (l lasting) PacketCh() <-chan *memberlist.Packet {
+	<-l.ready
+	return l.Transport.PacketCh()
+}
+
+func (l lasting) StreamCh() <-chan net.Conn {
+	<-l.ready
+	return l.Transport.StreamCh()
+}
 
 func (l lasting) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	return l.WriteTo(b, to.Addr)

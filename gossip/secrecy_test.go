@@ -2,8 +2,11 @@ package gossip
 
 import (
 	"bytes"
+	"log/slog"
+	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -157,6 +160,42 @@ func TestPacketsHaveNoNames(t *testing.T) {
 		}
 		if shows() {
 			t.Error("a secured cluster sends names in clear text")
+		}
+	})
+}
+
+// slowStart gives a new memberlist time to listen before it has announced itself.
+type slowStart struct {
+	Transport
+	listens, early atomic.Bool
+}
+
+func (s *slowStart) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	time.Sleep(time.Millisecond)
+	s.early.Store(s.listens.Load())
+	return s.Transport.FinalAdvertiseAddr(ip, port)
+}
+
+func (s *slowStart) PacketCh() <-chan *memberlist.Packet {
+	s.listens.Store(true)
+	return s.Transport.PacketCh()
+}
+
+func (s *slowStart) StreamCh() <-chan net.Conn {
+	s.listens.Store(true)
+	return s.Transport.StreamCh()
+}
+
+func TestNewListHearsNothingBeforeItKnowsItself(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		transport := &slowStart{Transport: NewNetwork().Transport()}
+		n, err := Start(Config{Self: member(0), Transport: transport, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		if time.Sleep(time.Second); transport.early.Load() || !transport.listens.Load() {
+			t.Errorf("listens early: %v; at all: %v", transport.early.Load(), transport.listens.Load())
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/internal/invariant"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // PendingMax is how many answers are kept for one session. The state refuses further commands (EINVAL) of a session
@@ -138,7 +139,7 @@ func (tx *tx) run() (Reply, error) {
 	if err == nil {
 		err = tx.markVacated()
 		rep.Orphaned, rep.Outdoes = tx.orphans, tx.outdoes
-		return rep, cmp.Or(err, tx.followDigests(), tx.flush())
+		return rep, cmp.Or(err, tx.followDigests(), versions.MarkHollow(tx.t, tx.t, tx.inodes, tx.anyInode), tx.flush())
 	}
 	var verdict dfs.Errno
 	if !errors.As(err, &verdict) {

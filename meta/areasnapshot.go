@@ -248,22 +248,6 @@ func distinct(list []Snapshot) []Snapshot {
 	return list
 }
 
-// AreaPath is Path for an area. It reads the other names of the folders above only if the area has moved since its last snapshot,
-// and likely lacks a name of its path.
-func (v View) AreaPath(area dfs.Ino, likely ...string) (string, error) {
-	_, b, err := v.Rows.Last(row.AreaKey(row.TableSnapshot, uint64(area)), row.AreaKey(row.TableSnapshot, uint64(area)+1))
-	if err == nil && b != nil {
-		s, err := row.DecodeSnapshot(b)
-		if a, walkErr := v.Walk(dfs.RootIno, s.Path); err != nil || walkErr == nil && a.Ino == area {
-			return s.Path, err
-		}
-	}
-	if err != nil {
-		return "", err
-	}
-	return v.Path(area, likely...)
-}
-
 // readyArea fails with EINVAL for what is no area, and with EBUSY while the leader numbers it.
 func (v View) readyArea(area dfs.Ino) error {
 	switch is, numbered, err := v.Area(area); {

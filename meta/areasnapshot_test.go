@@ -71,7 +71,7 @@ func (h *history) without(area dfs.Ino, out func(dfs.Ino) bool) string {
 func (h *history) snapshotOfArea() {
 	op := &PutSnapshot{Name: fmt.Sprint(h.now), By: []string{"", "", "root"}[h.rng.IntN(3)], Area: h.someArea()}
 	if op.Area != 0 {
-		op.Path, _ = h.view().AreaPath(op.Area)
+		op.Path, _ = query.AreaPath(h.view(), op.Area)
 	}
 	out := func(area dfs.Ino) bool { return op.By == "" && h.areas.own[area] }
 	r := h.masters(op)
@@ -202,7 +202,7 @@ func (f folders) snap(area dfs.Ino, name, by string) Snapshot {
 	f.t.Helper()
 	op := &PutSnapshot{Name: name, By: by, Area: area}
 	if area != 0 {
-		op.Path, _ = f.view().AreaPath(area)
+		op.Path, _ = query.AreaPath(f.view(), area)
 	}
 	s, err := f.view().Snapshot(f.own(op).Token)
 	if err != nil {
@@ -407,7 +407,7 @@ func TestManyAreasCostEachOtherNothing(t *testing.T) {
 		measure("idle schedules", func() error { _, err := v.Changed(0, areas); return err })
 		measure("change", func() error { return f.do(&SetAttr{Ino: file, UID: new(uint32(99))}).Errno.Err() })
 		measure("create", func() error {
-			path, err := v.AreaPath(area)
+			path, err := query.AreaPath(v, area)
 			f.own(&PutSnapshot{Name: "n", By: "root", Area: area, Path: path})
 			return err
 		})
@@ -418,7 +418,7 @@ func TestManyAreasCostEachOtherNothing(t *testing.T) {
 		measure("create for all", func() error { f.snap(0, "all", "root"); return nil })
 		fresh := f.newArea(dfs.RootIno, "fresh")
 		measure("create the first", func() error {
-			path, err := v.AreaPath(fresh, "", "mnt", "0", "fresh")
+			path, err := query.AreaPath(v, fresh, "", "mnt", "0", "fresh")
 			return cmp.Or(err, f.own(&PutSnapshot{Name: "n", By: "root", Area: fresh, Path: path}).Errno.Err())
 		})
 		if problems := len(query.CheckView(f.view())); problems > 0 {

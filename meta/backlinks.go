@@ -26,7 +26,7 @@ func (tx *tx) addBacklink(b *bucket, in *row.Inode) error {
 	in.AddBacklink(p)
 	dir, err := tx.inode(p.Folder)
 	if dir != nil {
-		tx.enterVersions(in, dir)
+		err = tx.enterVersions(in, dir)
 	}
 	if dir == nil || dir.Size < row.LargeFolder || m.Indexed == 0 {
 		return err

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // This file copies a tree of a snapshot, a bounded part with each command. The state reads the source itself, because the
@@ -395,7 +396,7 @@ func (c *cloner) link(from *row.Inode) (*copied, error) {
 		}
 	}
 	x, err := c.again(ino)
-	if err == nil && c.bucket != 0 && x.in.IsFile() && x.in.Nlink >= row.BacklinksMax {
+	if err == nil && c.bucket != 0 && versions.TooManyNames(x.in, 1) {
 		err = dfs.EMLINK
 	} else if err == nil {
 		x.in.Nlink++

@@ -258,3 +258,18 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	h.try(&Rename{Parent: dfs.RootIno, Name: "large", NewParent: small, NewName: "moved"})
 	expect("a move", 7, 150)
 }
+
+func TestDeltaCallsTooDeepAFolderUnknown(t *testing.T) {
+	h := newHistory(t, 1)
+	h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	req := &mirrorpb.DeltaRequest{Top: uint64(dfs.RootIno), From: h.own(&PutSnapshot{Name: "before", By: "admin"}).Token}
+	dir, first := dfs.RootIno, dfs.Ino(h.do(&GrantIDs{Inodes: true}).Inodes.From)
+	for i := range dfs.Ino(5) {
+		dir = h.do(&Create{Parent: dir, Name: strings.Repeat("d", 250), Ino: first + i, Mode: dfs.TypeDir | 0o755}).Attr.Ino
+	}
+	req.To = h.own(&PutSnapshot{Name: "after", By: "admin"}).Token
+	list, _, err := changes(h.view, req, delta.Limits{Bytes: 1, Names: 100, Path: 600})
+	if err != nil || len(list) != 7 || list[3].Kind != mirrorpb.Change_UNKNOWN {
+		t.Errorf("%v, %v", list, err)
+	}
+}

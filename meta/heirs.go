@@ -28,7 +28,7 @@ func (tx *tx) inheritFilled(heir, old *row.Inode, snapshot uint64) error {
 	return tx.inherit(heir, old, snapshot)
 }
 
-// dropHeir forgets a folder that is being freed.
+// dropHeir forgets a folder that is being freed, or is no heir after all.
 func (tx *tx) dropHeir(in *row.Inode) error {
 	if in.Descent.First == 0 {
 		return nil

@@ -29,7 +29,7 @@ func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
 	if !ok || k == nil {
 		return nil, err
 	} else if in.IsDir() {
-		return nil, k.LeaveFolder(tx.t, in, tx.c.Time)
+		return nil, k.LeaveFolder(tx.t, in, dir, tx.c.Time)
 	}
 	tx.vacated = append(tx.vacated, vacated{k, dir, part})
 	return k, nil
@@ -75,7 +75,7 @@ func (tx *tx) addMarker(k *versions.Key, dir *row.Inode) (_ Reply, err error) {
 // dropNull makes way for the next null version. A bucket with locks cannot be suspended.
 // The old one stays under another id if it is not the caller's, or if the caller only adds: its key may be unable to delete.
 func (tx *tx) dropNull(k *versions.Key, adds bool) error {
-	p, err := k.Pick(object.NullVersion, nil, 0, tx.anyInode)
+	p, err := k.Pick(object.NullVersion, nil, &dfs.Cred{}, tx.anyInode)
 	if err != nil {
 		return FailureOf(err)
 	} else if p.In != nil && (adds || !k.Owns(p.In, tx.c.Cred.UID)) {
@@ -185,34 +185,44 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 	if all || versions.IsSettled(in) || copied.ETag != "" {
 		err = cmp.Or(err, tx.keepVersion(in))
 		in.S3.Versions = row.VersionMarks{}
+	} else {
+		versions.NoteWrite(in, from, tx.c.Time)
 	}
 	return err
 }
 
-// keepNamed comes before a file gets another name. A restore only renames the copy that it has just made.
+// keepNamed comes before a file gets another name. The copy that a restore has just made needs no version.
 // Outside of buckets with versions, mounts change names in memory, where no quota can refuse a copy. There only a lock needs one.
 func (tx *tx) keepNamed(in *row.Inode, versioned bool) error {
-	if finished, err := versions.IsFinished(tx.t, in); !finished || !versioned && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
+	if finished, err := versions.IsFinished(tx.t, in, tx.c.Time); !finished || (!versioned || tx.movesSpare()) && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
 		return err
 	}
 	return tx.keepVersion(in)
 }
 
+// movesSpare reports whether a restore takes a file from its temporary name, which must keep no version.
+func (tx *tx) movesSpare() bool {
+	_, renames := tx.c.Op.(*Rename)
+	return renames && tx.tally == nil
+}
+
 // keepLabels comes before a change of an extended attribute. A lock covers all of S3's, except tags and the ACL.
 func (tx *tx) keepLabels(in *row.Inode, name string) error {
-	if in.S3.Versions.Lock == (object.Lock{}) || !strings.HasPrefix(name, object.XattrPrefix) || name == grantsXattr || name == object.XattrPrefix+"tags" {
+	if in.S3.Versions.Lock == (object.Lock{}) || !strings.HasPrefix(name, object.XattrPrefix) || name == grantsXattr || name == object.XattrPrefix+"tags" || name == object.XattrPrefix+object.TagsFor {
 		return nil
 	}
 	return tx.keepVersion(in)
 }
 
 // enterVersions follows a new name. An object from elsewhere must not bring an id that the key has had.
-func (tx *tx) enterVersions(in, dir *row.Inode) {
+func (tx *tx) enterVersions(in, dir *row.Inode) (err error) {
 	versions.Enter(in, dir)
 	switch tx.c.Op.(type) {
 	case *Rename, *Link, *Untrash:
-		if dir.S3.Versions.Bucket != 0 && versions.IsSettled(in) {
+		var needs bool
+		if needs, err = versions.NeedsID(tx.t, in, dir, tx.movesSpare()); needs {
 			in.S3.Versions.ID = tx.newVersionID(in)
 		}
 	}
+	return err
 }

@@ -58,6 +58,18 @@ func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
 	return tx.putEntry(&e)
 }
 
+// expectOverwrite notes the source's name at the target of such a rename: Python's shutil.move makes no new file.
+func (tx *tx) expectOverwrite(from *row.Inode, name string, o *Rename) error {
+	target, err := tx.v.Lookup(dfs.Cred{Checked: true}, o.NewParent, o.NewName)
+	if err != nil || !target.IsFile() {
+		return FailureOf(err)
+	}
+	return tx.changeTrail(&row.Inode{Attr: target}, func(t *trail.Trail, _ bool) (bool, error) {
+		t.Drop(from.Ino, trail.Left+name)
+		return tx.addPlace(t, from, trail.Left+name)
+	})
+}
+
 // inheritMoved makes a new inode the heir of the one that mv is copying to its name, if any.
 func (tx *tx) inheritMoved(in, dir *row.Inode, name string) error {
 	if !tx.followsMoves() {
@@ -105,4 +117,19 @@ func (tx *tx) movedFromTrash(removed, heir *row.Inode, name string) (dfs.Ino, er
 	}
 	source, err := tx.v.TrashedAs(removed.Ino, name)
 	return source.Ino, FailureOf(err)
+}
+
+// loseName notes the name that a folder loses. mv does not rename its source, and removes it as the owner of the copy,
+// or as root after keeping the owner. Any other copy is left from an mv that failed, and must not close the folder's past.
+func (tx *tx) loseName(t *trail.Trail, in, dir *row.Inode, name string, renamed bool) (_ bool, err error) {
+	t.DropPending(func(folder dfs.Ino) bool {
+		heir, failure := tx.v.InodeRow(folder)
+		failed := heir != nil && (renamed || tx.c.Cred.UID != dfs.Nobody && heir.UID != cmp.Or(tx.c.Cred.UID, in.UID))
+		if err = cmp.Or(err, failure); failed {
+			err = cmp.Or(err, tx.dropHeir(heir))
+		}
+		return failed
+	})
+	_, failure := tx.addPlace(t, dir, name)
+	return true, cmp.Or(err, failure)
 }

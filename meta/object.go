@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/internal/workfolder"
 	"dfs/meta/row"
 	"dfs/meta/versions"
 	"dfs/object"
@@ -60,7 +61,16 @@ func (r *KeyReader) May(dir *row.Inode, mask uint32) error {
 	if r.ByACL && !LetsOthers(dir, mask&^MayWrite) {
 		return dfs.EACCES
 	}
-	return r.V.May(dir, r.Cred, mask)
+	return r.MayUse(dir, mask)
+}
+
+// MayUse is View.May, but root does not pass what a mirror has closed for the time of a round. The guests of
+// root's bucket act as root, and would get the old contents under the new name.
+func (r *KeyReader) MayUse(in *row.Inode, mask uint32) error {
+	if workfolder.Closed(&in.Attr) && r.V.inMirror(in.Area) {
+		return dfs.EACCES
+	}
+	return r.V.May(in, r.Cred, mask)
 }
 
 // LetsOthers reports whether the mode gives others these rights.

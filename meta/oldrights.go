@@ -4,27 +4,12 @@ import (
 	"bytes"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
 )
 
-// OldRights bounds the permissions of an object that is copied from a snapshot or an old version. That is how users of S3 restore a file, so the
-// copy must get no reader whom the original kept out. The zero value bounds nothing.
-type OldRights struct {
-	Mode     uint32 // with the type
-	GID      uint32
-	ACL      []byte
-	Closed   uint32 // so many of the key's last folders are private if the copy makes them
-	Restores bool   // an old version returns to its key. No umask applies, and root gives it back to UID
-	UID      uint32
-}
-
 const groupAndOthers = 0o077
-
-// Restricts reports whether the original kept any reader out.
-func (r *OldRights) Restricts() bool {
-	return r.Mode != 0 && !access.Gate{Attr: dfs.Attr{Mode: r.Mode}, ACL: r.ACL}.AdmitsAll(MayRead)
-}
 
 // setRights gives a new file its permissions. A restricted original passes on its group and ACL. If the user or a replaced
 // file rules those out, the copy is private.
@@ -36,7 +21,7 @@ func (o *Publish) setRights(tx *tx, in, dir *row.Inode, p *publishing) (err erro
 	if p.replaces() || !old.Restricts() && !(old.Restores && (root(&tx.c.Cred) || inGroup(&tx.c.Cred, old.GID))) {
 		err = p.setRights(tx, in, dir, o.Umask)
 	} else {
-		if root(&tx.c.Cred) || inGroup(&tx.c.Cred, old.GID) {
+		if old.Restores || root(&tx.c.Cred) || inGroup(&tx.c.Cred, old.GID) {
 			in.GID = old.GID
 		}
 		if acl = old.ACL; len(acl) > 0 {
@@ -54,4 +39,24 @@ func (o *Publish) setRights(tx *tx, in, dir *row.Inode, p *publishing) (err erro
 		in.Mode &^= groupAndOthers
 	}
 	return tx.chmodACL(in)
+}
+
+// restoreFolders gives the folders that the copy of an old version has made their old rights, and returns the command to go on with.
+func (o Publish) restoreFolders(tx *tx, k *versions.Key, dir, stayed *row.Inode) (*Publish, error) {
+	p, err := k.Pick(object.VersionID(o.Rights.Version), nil, &tx.c.Cred, tx.inode)
+	if p.In == nil || !k.MayRevive(p.Old, &p.In.Attr, &tx.c.Cred) {
+		return &o, FailureOf(err)
+	} else if err := k.RestoreFolders(p.Old, dir, stayed, tx.inode, tx.replaceACL); err != nil || k.LostGate(p.Old) {
+		return &o, err
+	}
+	acl, err := tx.v.ACLBytes(p.In, dfs.XattrAccessACL)
+	o.Rights.Mode, o.Rights.ACL = dfs.TypeFile|p.In.Mode&0o777, bytes.Clone(acl)
+	return &o, err
+}
+
+func (tx *tx) replaceACL(in *row.Inode, name, acl string) error {
+	if acl == "" {
+		return tx.dropXattr(in, name)
+	}
+	return tx.putXattr(in, name, []byte(acl))
 }

@@ -5,7 +5,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
-	"dfs/object"
+	"dfs/meta/versions"
 )
 
 // The order index of a folder has a row for each name that is a part of keys, in the order of S3. Snapshots do not have it.
@@ -37,7 +37,10 @@ func (o *Order) apply(tx *tx) (Reply, error) {
 		return true, err
 	})
 	for _, e := range names {
-		err = cmp.Or(err, tx.setOrder(dir.Ino, e, true))
+		hollow, failure := versions.IsHollow(tx.t, dir, e)
+		if err = cmp.Or(err, failure); !hollow {
+			err = cmp.Or(err, versions.SetOrder(tx.t, dir.Ino, e, true, tx.inode))
+		}
 	}
 	return Reply{More: dir.S3.Ordered != OrderDone}, err
 }
@@ -51,11 +54,13 @@ func (tx *tx) reorder(b *bucket, e row.Dentry, there bool) error {
 	if dir != nil && there {
 		tx.noteUse(dir)
 		err = cmp.Or(tx.noteEscaped(dir, e), tx.outdo(dir, e))
+	} else if dir != nil {
+		err = versions.UncountHollow(dir, e, tx.anyInode)
 	}
 	if err != nil || dir == nil || row.Number(b.key[:], 1) >= dir.S3.Ordered {
 		return err
 	}
-	return tx.setOrder(dir.Ino, e, there)
+	return versions.SetOrder(tx.t, dir.Ino, e, there, tx.inode)
 }
 
 // noteUse follows a new name in a folder. A program on a mount may work in that folder, so it no longer goes with its last key.
@@ -66,32 +71,4 @@ func (tx *tx) noteUse(dir *row.Inode) {
 			dir.KeepFolder()
 		}
 	}
-}
-
-func (tx *tx) setOrder(dir dfs.Ino, e row.Dentry, there bool) error {
-	c, ok, err := ChildOf(e, tx.inode)
-	switch {
-	case !ok:
-		return err
-	case there:
-		return tx.t.Set(c.Key(dir), row.EncodeNumber(nil, uint64(e.Ino)))
-	}
-	return tx.t.Delete(c.Key(dir))
-}
-
-// ChildOf returns an entry as a part of S3 keys. ok is false if no key leads through it.
-func ChildOf(e row.Dentry, read func(dfs.Ino) (*row.Inode, error)) (c row.Child, ok bool, err error) {
-	long := ""
-	if object.IsHashed(e.Name) {
-		in, err := read(e.Ino)
-		if err != nil || in == nil {
-			return c, false, err
-		}
-		long = in.S3.Long
-	}
-	if c.Ino = e.Ino; object.IsEscaped(e.Name) {
-		c.Escaped = 1
-	}
-	c.Part, ok = object.PartOf(e.Name, e.Mode, long)
-	return c, ok, nil
 }

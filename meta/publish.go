@@ -23,7 +23,7 @@ type Publish struct {
 	Area    dfs.Ino      // for which the client has written the bytes
 	Extents []dfs.Extent // beside those of the draft
 	Umask   uint32
-	Rights  OldRights // from TrustLevel on
+	Rights  access.OldRights // from TrustLevel on
 	Digest  object.Digest
 	Xattrs  []object.Xattr
 	// Keeps is Attr.Written of the file Ino, if the key keeps that file. It gets only the digest and the xattrs.
@@ -156,7 +156,10 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	}
 	dir, part := w.Dir, w.Key
 	if w.Deep() {
-		if dir, part, err = o.makeFolders(tx, &w, &p); err != nil {
+		if dir, part, err = o.makeFolders(tx, &w, &p); err == nil && k != nil && o.Rights.Version != 0 {
+			o, err = o.restoreFolders(tx, k, dir, w.Dir)
+		}
+		if err != nil {
 			return Reply{}, err
 		}
 		p.free = object.Name(part)

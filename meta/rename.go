@@ -43,7 +43,7 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	}
 	if err := r.allowed(); err == dfs.EXDEV && o.Flags&dfs.RenameExchange == 0 {
 		if !r.source.IsDir() { // mv will copy it, and take its name away
-			err = cmp.Or(tx.noteMove(r.source, r.from, o.Name, r.from, o.Name), err)
+			err = cmp.Or(tx.noteMove(r.source, r.from, o.Name, r.from, o.Name), tx.expectOverwrite(r.from, o.Name, o), err)
 		}
 		return Reply{}, cmp.Or(tx.expectCopy(r.source, r.to, o.NewName), err)
 	} else if err != nil {
@@ -57,6 +57,10 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	return tx.attr(r.source), nil
+}
+
+func (r *renaming) mayLeave(in, from, to *row.Inode) error {
+	return cmp.Or(versions.Depart(r.tx.t, in, from, to), r.tx.mayName(in, r.versioned()))
 }
 
 // leave keeps the version of S3 that a file is under its old name.
@@ -222,11 +226,11 @@ func (r *renaming) allowed() error {
 		return dfs.ENOTEMPTY
 	}
 	if err := cmp.Or(versions.MayRemoveFolder(r.tx.t, r.target), versions.MayMove(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode),
-		r.tx.mayName(r.source, r.versioned()), r.tx.mayName(r.target, exchange && r.versioned()), r.tx.mayUnlink(r.target, r.to)); err != nil {
+		r.mayLeave(r.source, r.from, r.to), r.tx.mayUnlink(r.target, r.to)); err != nil {
 		return err
 	}
 	if exchange {
-		if err := cmp.Or(versions.MayMove(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
+		if err := cmp.Or(versions.MayMove(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode), r.mayLeave(r.target, r.to, r.from)); err != nil {
 			return err
 		}
 	}
@@ -322,7 +326,9 @@ func (r *renaming) exchange() error {
 // moved notes the new name and folder of an inode.
 func (r *renaming) moved(in, dir *row.Inode) {
 	if in.IsDir() {
-		in.Parent = dir.Ino
+		if in.Parent = dir.Ino; r.tx.memo.level >= TrustLevel {
+			in.MovedAt = r.tx.c.Time.Sec
+		}
 	}
 	r.tx.change(in)
 }

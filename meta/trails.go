@@ -51,7 +51,7 @@ func (tx *tx) addPlaceAt(t *trail.Trail, dir *row.Inode, name string, snapshot u
 func (tx *tx) noteMove(in, from *row.Inode, old string, to *row.Inode, name string) error {
 	return tx.changeTrail(in, func(t *trail.Trail, exists bool) (bool, error) {
 		if in.IsDir() {
-			return tx.addPlace(t, from, old)
+			return tx.loseName(t, in, from, old, old != "")
 		}
 		if !exists {
 			if has, err := tx.hasPast(in, from, old); !has || err != nil {
@@ -109,7 +109,7 @@ func (tx *tx) noteRemoval(in, dir *row.Inode, name string) error {
 		if !exists {
 			return false, nil
 		}
-		return tx.addPlace(t, dir, name)
+		return tx.loseName(t, in, dir, name, false)
 	})
 }
 

@@ -289,6 +289,9 @@ func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
 	}
 	if (err == nil || err == dfs.EXDEV) && !in.IsDir() && from != nil { // its older versions may be other inodes there
 		err = cmp.Or(tx.noteMove(in, from, was.Name, from, was.Name), err)
+		if err == dfs.EXDEV {
+			err = cmp.Or(tx.expectOverwrite(from, was.Name, o), err)
+		}
 	}
 	if to, _ := tx.v.InodeRow(o.NewParent); err == dfs.EXDEV && to != nil { // the refusal has just read it
 		err = cmp.Or(tx.expectCopy(in, to, o.NewName), err)

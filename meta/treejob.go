@@ -307,23 +307,3 @@ func (tx *tx) shelter(dir *row.Inode, b *bucket, name, inner string) (*row.Inode
 	b, err = tx.v.Bucket(ino, inner)
 	return in, b, err
 }
-
-// Home returns the folder in which the tree of a job can get a name. That is the job's folder, unless it is gone or in
-// another area by now. Then it is the top of the tree's area, or the root.
-func (v View) Home(j *TreeJob) (dfs.Ino, error) {
-	top, err := v.InodeRow(j.Top)
-	if err != nil || top == nil {
-		return j.Folder, err
-	}
-	area, err := v.Outer(top)
-	if err != nil {
-		return 0, err
-	}
-	for _, ino := range [...]dfs.Ino{j.Folder, area} {
-		dir, err := v.InodeRow(ino)
-		if err != nil || dir != nil && dir.Nlink > 0 && dir.Area == area {
-			return ino, err
-		}
-	}
-	return dfs.RootIno, nil
-}

@@ -90,7 +90,7 @@ func (x *trees) prune(id uint64) {
 	}
 	names(x.job(id).Top)
 	j := x.job(id)
-	home, _ := x.view().Home(j)
+	home, _ := query.HomeOfJob(x.view(), j)
 	op := &EndTreeJob{Job: id, Top: j.Top, Folder: home, Name: j.Name, Shelter: home != j.Folder, Error: "rest"}
 	if x.masters(op).Errno == dfs.EEXIST {
 		op.Name = fmt.Sprint("rest", id)

@@ -60,7 +60,7 @@ func TestCostOfVersionsFollowsTheAnswer(t *testing.T) {
 	top, err := v.ExistingInode(dfs.RootIno)
 	k, keyErr := versions.At(v.Rows, top, "a/b/c/")
 	rows = 0
-	if _, pickErr := k.Pick(0, top, 0, nil); cmp.Or(err, keyErr, pickErr) != nil || rows > 1 {
+	if _, pickErr := k.Pick(0, top, nil, nil); cmp.Or(err, keyErr, pickErr) != nil || rows > 1 {
 		t.Errorf("the current version of a deep key takes %d rows: %v", rows, cmp.Or(err, keyErr, pickErr))
 	}
 }
@@ -72,12 +72,18 @@ func TestOnlyDamageToARestingFileKeepsAVersion(t *testing.T) {
 	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
 	ino := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From)
 	b.do(&Create{Parent: dfs.RootIno, Name: "f", Ino: ino, Mode: dfs.TypeFile | 0o644})
-	for _, step := range []struct{ rest, size, kept int }{{0, 5, 0}, {0, 4, 0}, {3600, 9, 0}, {3600, 8, 1}, {0, 7, 1}} {
+	for _, step := range []struct{ rest, size, kept int }{{0, 5, 0}, {0, 4, 0}, {20, 3, 1}, {15, 2, 1}, {3600, 9, 1}, {3600, 8, 2}, {0, 7, 2}, {3600, 9, 2}, {0, 8, 3}, {3600, 8, 3}, {0, 7, 4}, {3000, 6, 4}} {
 		b.now += int64(step.rest)
 		b.do(&SetAttr{Ino: ino, Size: new(uint64(step.size))})
 		if list, err := versions.Scan(b.view().Rows, dfs.RootIno, "", "", 9); len(list) != step.kept {
 			t.Errorf("%+v: %d versions, %v", step, len(list), err)
 		}
+	}
+	b.do(&Rename{Parent: dfs.RootIno, Name: "f", NewParent: dfs.RootIno, NewName: "g"})
+	b.now += 3600
+	b.do(&Rename{Parent: dfs.RootIno, Name: "g", NewParent: dfs.RootIno, NewName: "h"})
+	if list, err := versions.Scan(b.view().Rows, dfs.RootIno, "g", "", 9); len(list) != 2 {
+		t.Errorf("a rename leaves %d rows, %v", len(list), err)
 	}
 	b.check()
 }

@@ -33,7 +33,7 @@ func (o *PutVersioning) apply(tx *tx) (Reply, error) {
 		m.Bucket = o.Bucket
 		return Reply{}, cmp.Or(o.mark(tx), tx.listProtected(top.Ino, true))
 	case o.Versioning == object.Versioning{}:
-		if ended, err := versions.End(tx.t, top); !ended {
+		if err := versions.End(tx.t, tx.t, top, tx.inode); err != nil {
 			return Reply{}, err
 		}
 		return Reply{}, tx.listProtected(top.Ino, IsProtected(top))
@@ -76,9 +76,9 @@ func (o *Publish) stamp(tx *tx, k *versions.Key, in *row.Inode) (Reply, error) {
 
 // removeVersion is the only way in which a version with a lock can end.
 func (o *Unpublish) removeVersion(tx *tx, r *KeyReader, w *Way, k *versions.Key, current *row.Inode) (Reply, error) {
-	p, err := k.Pick(o.Pick.Version, current, k.Remover(r.Cred.UID), tx.inode)
-	if err != nil {
-		return Reply{}, err
+	p, err := k.Pick(o.Pick.Version, current, k.Remover(r.Cred), tx.inode)
+	if err != nil || p.Old != nil && !k.Admits(p.Old, k.Remover(r.Cred), MayWrite) {
+		return Reply{}, orVerdict(err, dfs.EACCES)
 	}
 	rep, victim := Reply{Copied: uint64(p.ID)}, p.In
 	if victim == nil {
@@ -112,7 +112,7 @@ func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked
 	in, rowErr := tx.stale(picked.Next.Ino)
 	if err = cmp.Or(err, rowErr, k.ReadNotes()); err != nil || in.Ino != o.Next {
 		return orVerdict(err, object.Moved)
-	} else if !k.Admits(picked.Next, r.Cred.UID) || !k.Keeps(in) && !k.Owns(in, r.Cred.UID) && r.V.May(in, r.Cred, MayWrite) != nil { // the next DELETE would end it
+	} else if !k.MayRevive(picked.Next, &in.Attr, r.Cred) || !k.Keeps(in) && !k.Owns(in, r.Cred.UID) && r.V.May(in, r.Cred, MayWrite) != nil { // the next DELETE would end it
 		return dfs.EACCES
 	}
 	dir, part, maker := w.Dir, w.Key, &Publish{Umask: o.Umask}
@@ -120,10 +120,10 @@ func (o *Unpublish) revive(tx *tx, r *KeyReader, w *Way, k *versions.Key, picked
 		if dir, part, err = maker.makeFolders(tx, w, &p); err != nil {
 			return err
 		}
-		p.free, err = object.Name(part), k.RestoreFolders(picked.Next, dir, w.Dir, tx.inode)
+		p.free, err = object.Name(part), k.RestoreFolders(picked.Next, dir, w.Dir, tx.inode, tx.replaceACL)
 	}
 	if k.LostGate(picked.Next) { // else the file would get new readers
-		in.Mode &^= groupAndOthers
+		in.Mode &^= k.Closing(picked.Next, &in.Attr)
 		err = cmp.Or(err, tx.chmodACL(in))
 	}
 	tx.doomed, in.Nlink, in.Area, in.S3.Versions.Bucket, in.S3.Versions.Key = picked.In, 1, dir.Area, 0, ""
@@ -149,7 +149,7 @@ func (o *Amend) apply(tx *tx) (Reply, error) {
 	if err != nil || k == nil || !k.Locks {
 		return Reply{}, orVerdict(err, object.NoLocks)
 	}
-	p, err := k.Pick(o.Pick.Version, current, r.Cred.UID, tx.inode)
+	p, err := k.Pick(o.Pick.Version, current, r.Cred, tx.inode)
 	if err != nil || p.In == nil {
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	} else if p.Old == nil && (p.In.Nlink > 1 || len(p.In.Backlinks) == 0) { // a folder, or a file that may not know its key

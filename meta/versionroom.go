@@ -51,7 +51,7 @@ func (tx *tx) mayName(in *row.Inode, versioned bool) error {
 		return nil
 	} else if versions.TooManyNames(in, 0) {
 		return dfs.EMLINK
-	} else if finished, err := versions.IsFinished(tx.t, in); finished {
+	} else if finished, err := versions.IsFinished(tx.t, in, tx.c.Time); finished {
 		return cmp.Or(tx.mayKeep(in, 0), tx.needRoom(in, dfs.Use{}))
 	} else if err != nil || !in.S3.DigestRow {
 		return err

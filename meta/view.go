@@ -589,14 +589,21 @@ func readNumber(v View, key []byte, what string) (uint64, error) {
 // AttrOf adds dfs.FlagForeign, also if it cannot tell.
 func (v View) AttrOf(in *row.Inode) dfs.Attr {
 	a := in.Attr
-	for area, more := a.Area, access.GivesRights(&a); more; {
-		e, err := v.Entry(ForeignTable, uint64(area))
-		if more = area != 0 && err == nil; more {
-			area, err = v.AreaAbove(area)
-		}
-		if e.Revision != 0 || err != nil {
-			a.Flags, more = a.Flags|dfs.FlagForeign, false
-		}
+	if access.GivesRights(&a) && v.inMirror(a.Area) {
+		a.Flags |= dfs.FlagForeign
 	}
 	return a
+}
+
+// inMirror reports whether an area is a mirror or lies in one, and true if it cannot tell.
+func (v View) inMirror(area dfs.Ino) bool {
+	for {
+		e, err := v.Entry(ForeignTable, uint64(area))
+		if is := e.Revision != 0 || err != nil; is || area == 0 {
+			return is
+		}
+		if area, err = v.AreaAbove(area); err != nil {
+			return true
+		}
+	}
 }

@@ -58,11 +58,19 @@ func EachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, 
 // Named decodes the row of an inode that an entry leads to. It returns nil if the snapshot lacks the inode.
 func (v View) Named(ino dfs.Ino, stored []byte) (*row.Inode, error) {
 	in, err := row.DecodeInode(ino, stored)
-	if err != nil || in.Nlink == 0 {
+	if err != nil {
 		return nil, err
 	}
-	if has, err := v.covers(in.Area); !has {
+	if has, err := v.Names(in); !has {
 		return nil, err
 	}
 	return in, nil
+}
+
+// Names reports whether an inode has a name in the view.
+func (v View) Names(in *row.Inode) (bool, error) {
+	if in.Nlink == 0 {
+		return false, nil
+	}
+	return v.covers(in.Area)
 }

@@ -1,6 +1,7 @@
 package append
 
 import (
+	"slices"
 	"time"
 
 	"dfs"
@@ -36,6 +37,7 @@ type lane struct {
 	bytes       int       // payload of them
 	lastLarge   uint64    // the stamp of the last large piece
 	lastFile    dfs.Ino   // of that piece
+	run         int       // bytes of one stream that have just been sent in a row
 	paused      time.Time // of the last write to the last chunk that was sealed for being idle
 	retryAt     time.Time // nothing is sent before
 	failures    int       // chunks that failed since the last success
@@ -46,6 +48,21 @@ type lane struct {
 func (l *lane) backlog() int { return l.queuedBytes + l.bytes }
 
 func (l *lane) isFirst() bool { return l == l.lanes[0] }
+
+// continueRun brings the piece that follows a sent one to the head of the queue. So streams that must share a lane take turns
+// of up to turnBytes, each of which is one row for the masters. Only full records of other files are overtaken.
+func (l *lane) continueRun(sent *Piece) {
+	if l.run += len(sent.Data); len(sent.Data) == dfs.RecordBytes && l.run < turnBytes {
+		i := slices.IndexFunc(l.queue, func(p *Piece) bool { return p.file == sent.file || len(p.Data) < dfs.RecordBytes })
+		if i >= 0 && l.queue[i].file == sent.file && l.queue[i].Off == sent.Off+dfs.RecordBytes {
+			next := l.queue[i]
+			copy(l.queue[1:], l.queue[:i])
+			l.queue[0] = next
+			return
+		}
+	}
+	l.run = 0
+}
 
 // stream is where the large pieces of a file go.
 type stream struct {

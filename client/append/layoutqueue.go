@@ -170,6 +170,7 @@ func (a *Appender) nextLocked(l *lane) *record {
 	}
 	r := &record{chunk: c, chained: c.chained, off: c.end, end: c.end + uint32(space), length: length, pieces: slices.Clone(l.queue[:n])}
 	l.queue = l.queue[n:]
+	l.continueRun(r.pieces[0])
 	if len(l.queue) == 0 {
 		l.queue, l.due = nil, false
 	}

@@ -134,6 +134,7 @@ type Object struct {
 
 	Version object.VersionID // 0: the bucket has no versions
 	Old     bool             // it is not the current one
+	MovedAt int64            // the last second in which one of its folders was renamed
 	Lock    *metapb.ObjectLock
 
 	extents []dfs.Extent
@@ -192,7 +193,7 @@ func (b Bucket) FindVersion(ctx context.Context, key string, id object.VersionID
 	case id > object.NullVersion && reply.Version == 0: // an older leader has overlooked it
 		return nil, dfs.ENOENT
 	}
-	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, Rights: reply.Rights, Stored: dfs.Layout(reply.Stored)}
+	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed, MovedAt: reply.MovedAt, Rights: reply.Rights, Stored: dfs.Layout(reply.Stored)}
 	if o.Version, o.Old, o.Lock = object.VersionID(reply.Version), reply.Old, reply.Lock; bytes {
 		o.setExtents(reply.Extents, reply.More)
 	}

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
+	"dfs/internal/input"
 	"dfs/internal/supervisor"
 )
 
@@ -25,7 +26,7 @@ func supervise(ctx context.Context, opts *options, stderr io.Writer, ready *os.F
 		if *path == "" {
 			continue
 		}
-		if *path, err = filepath.Abs(*path); err != nil {
+		if *path, err = input.Path(*path); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -200,7 +199,8 @@ func (g *global) policyApply(cmd *cobra.Command, path string, fromRoot bool, whe
 
 // policyOver is the policy of the folder that a file is in.
 func (g *global) policyOver(ctx context.Context, path string, fromRoot bool) (dfs.Layout, error) {
-	parent, err := g.fetchWhere(ctx, filepath.Dir(filepath.Clean(path)), fromRoot, 0, 1)
+	folder, _ := splitName(path)
+	parent, err := g.fetchWhere(ctx, folder, fromRoot, 0, 1)
 	if err != nil {
 		return 0, err
 	}

@@ -17,6 +17,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/disk"
+	"dfs/internal/input"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -96,7 +97,7 @@ func (g *global) newKeys(ctx context.Context, role auth.Role, name string) (*aut
 
 // writeCertificate writes the files that programs other than dfs read, for the owner of the folder.
 func writeCertificate(dir string, keys *auth.Keys) (v certificateFiles, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
+	if dir, err = input.Path(dir); err != nil {
 		return v, err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {

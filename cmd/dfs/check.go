@@ -65,8 +65,8 @@ func newCheck(g *global) *cobra.Command {
 		Short: "Check all stored data, or the data below PATH",
 		Long: `Checks the integrity of all stored data. Each chunk server reads its data and compares
 checksums. The masters check that the metadata agrees with itself, and that all stored
-data belongs to a file. With PATH, checks only that file, or that folder with its trash
-and snapshots.
+data belongs to a file. With PATH, checks only that file, or that folder with its trash,
+snapshots and old versions of objects.
 
 With --repair, the servers restore damaged copies from whole
 ones, and the command waits for that. Without it, a server remembers the damage until it

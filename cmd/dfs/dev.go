@@ -26,6 +26,7 @@ import (
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/loopback"
+	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
 	"dfs/meta"
 	metaserver "dfs/meta/server"
@@ -129,13 +130,29 @@ func (d *dev) end() error {
 	return all
 }
 
+// claimFolder makes the folder of all data, and keeps a second process out until it is closed.
+func claimFolder(path string) (*os.File, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	dir, err := os.Open(path)
+	// Where folders have no locks, those of the daemons still protect the data.
+	if err == nil && errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		_ = dir.Close()
+		return nil, fmt.Errorf("another dfs uses %s: stop it, or name another folder with --dir", path)
+	}
+	return dir, err
+}
+
 func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if err := o.check(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(o.dir, 0o700); err != nil {
+	dir, err := claimFolder(o.dir)
+	if err != nil {
 		return err
 	}
+	defer dir.Close()
 	log, err := os.OpenFile(filepath.Join(o.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -199,6 +216,9 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 
 // startServers starts masters, then chunk servers.
 func (d *dev) startServers(ctx context.Context) error {
+	if machine.Exists(filepath.Join(d.o.dir, "chunk-1", "chunks")) && !machine.Exists(filepath.Join(d.o.dir, "master-1")) {
+		return fmt.Errorf("%s has data, but lacks its metadata in master-1: put that folder back, or see 'dfs meta restore --help'", d.o.dir)
+	}
 	file := filepath.Join(d.o.dir, "masters")
 	addrs, fresh, err := d.addresses(file)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dfs/cmd/dfs/internal/command"
+	"dfs/internal/disk"
 	"dfs/internal/loopback"
 	"dfs/internal/machine"
 	"dfs/internal/wait"
@@ -105,20 +106,35 @@ func (d *dev) rootKey(ctx context.Context, g *global, file string) (*metapb.Acce
 	case s != nil && s.id != "":
 		if key.Id, key.Secret = s.id, s.secret; old.Id == s.id && old.Secret == s.secret {
 			return old, nil
+		} else if old.Id != s.id && slices.ContainsFunc(keys, func(k *metapb.AccessKey) bool { return k.Id == s.id }) {
+			return nil, fmt.Errorf("another key has the id %s: change DFS_ACCESS_KEY", s.id)
 		}
 	case old.Secret != "":
 		return old, nil
 	case old.Id != "" && s == nil:
 		return nil, fmt.Errorf("%s has lost its secret: run 'dfs s3 key remove %s', and start again", file, devKey)
 	}
+	if err := d.replaceKey(ctx, g, old, key); err != nil {
+		return nil, err
+	}
+	return key, os.WriteFile(file, []byte(s3Variables(ctx, "", key)), 0o600)
+}
+
+// replaceKey takes two steps, while no gateway runs. If the start ends between them, the next one finds the policy in a file.
+func (d *dev) replaceKey(ctx context.Context, g *global, old, key *metapb.AccessKey) (err error) {
+	saved := filepath.Join(d.o.dir, "s3.policy")
 	if key.Policy = old.Policy; old.Id != "" {
-		err = g.removeKey(ctx, &metapb.AccessKey{Id: old.Id})
+		if err = disk.WriteFile(disk.OS(), saved, old.Policy); err == nil {
+			err = g.removeKey(ctx, &metapb.AccessKey{Id: old.Id})
+		}
+	} else if machine.Exists(saved) {
+		key.Policy, err = os.ReadFile(saved)
 	}
 	if err == nil {
 		_, err = (&keyOptions{user: "0", path: "/", umask: "022"}).add(ctx, g, key)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return key, os.WriteFile(file, []byte(s3Variables(ctx, "", key)), 0o600)
+	return os.RemoveAll(saved)
 }

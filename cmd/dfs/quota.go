@@ -256,7 +256,7 @@ count there: those of the folders above, of the user, and of the user's groups.`
 func nameByMount(path string, quotas []*adminpb.Quota) {
 	m, err := command.MountOf(path)
 	if err == nil {
-		path, err = filepath.Abs(path)
+		path, err = input.Path(path)
 	}
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)

@@ -61,6 +61,9 @@ It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGI
 				_, err := probeGateway(cmd.Context(), s.url())
 				return err
 			}
+			if names := ignoredVariables(); len(names) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: dfs ignores %s: see 'dfs serve --help' for its own settings\n", strings.Join(names, ", "))
+			}
 			if err := s.readVariables(); err != nil {
 				return err
 			}
@@ -83,6 +86,22 @@ It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGI
 	return cmd
 }
 
+var (
+	idVariables     = []string{"DFS_ACCESS_KEY", "MINIO_ROOT_USER", "MINIO_ACCESS_KEY"}
+	secretVariables = []string{"DFS_SECRET_KEY", "MINIO_ROOT_PASSWORD", "MINIO_SECRET_KEY"}
+)
+
+// ignoredVariables names the settings for MinIO that have no effect. A user may rely on them, as for encryption.
+func ignoredVariables() (names []string) {
+	for _, pair := range os.Environ() {
+		name, _, _ := strings.Cut(pair, "=")
+		if strings.HasPrefix(name, "MINIO_") && name != "MINIO_DEFAULT_BUCKETS" && !slices.Contains(slices.Concat(idVariables, secretVariables), strings.TrimSuffix(name, "_FILE")) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // firstVariable returns the first of some variables that is set, or the text of the file that it names.
 func firstVariable(names ...string) (string, error) {
 	for _, name := range names {
@@ -97,11 +116,11 @@ func firstVariable(names ...string) (string, error) {
 }
 
 func (s *serveOptions) readVariables() (err error) {
-	if s.id, err = firstVariable("DFS_ACCESS_KEY", "MINIO_ROOT_USER", "MINIO_ACCESS_KEY"); err == nil {
-		s.secret, err = firstVariable("DFS_SECRET_KEY", "MINIO_ROOT_PASSWORD", "MINIO_SECRET_KEY")
+	if s.id, err = firstVariable(idVariables...); err == nil {
+		s.secret, err = firstVariable(secretVariables...)
 	}
-	if err == nil && s.id+s.secret != "" && (len(s.id) < 3 || len(s.secret) < 8) {
-		return cli.Usagef("a key needs DFS_ACCESS_KEY with at least 3 characters, and DFS_SECRET_KEY with at least 8")
+	if bad := object.CheckAccessKey(s.id, s.secret); err == nil && s.id+s.secret != "" && bad != nil { // before the old key goes
+		return cli.Usagef("DFS_ACCESS_KEY and DFS_SECRET_KEY: %v", bad)
 	}
 	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ';' || c == ' ' })
 	for _, text := range s.buckets {

@@ -21,6 +21,14 @@ func (g Gate) admits(cred *dfs.Cred, want uint32) bool {
 	return cred.UID == g.UID || May(&g.Attr, g.ACL, cred, want) == nil
 }
 
+func (g Gate) shows(cred *dfs.Cred) bool { return g.admits(cred, Read) || g.admits(cred, Exec) }
+
+func (g Gate) is(other Gate) bool { return g.Ino != 0 && g.Ino == other.Ino }
+
+func passes(way []Gate, cred *dfs.Cred) bool {
+	return !slices.ContainsFunc(way, func(g Gate) bool { return !g.admits(cred, Exec) })
+}
+
 // AdmitsAll reports whether every user has some rights.
 func (g Gate) AdmitsAll(want uint32) bool {
 	list, _ := ParseACL(g.ACL) // no invalid one is stored
@@ -43,12 +51,27 @@ func NewReader(then, now []Gate, target Gate) string {
 		if above := now[i-1]; above.Mode&0o111 == 0o111 && above.ACL == nil {
 			continue // all who begin here could have begun there
 		}
-		j := slices.IndexFunc(then, func(g Gate) bool { return g.Ino != 0 && g.Ino == now[i].Ino })
+		j := slices.IndexFunc(then, now[i].is)
 		if j < 0 { // another folder had its place
 			j = min(i, len(then))
 		}
 		if who := newFromTop(then[j:], now[i:], target); who != "" {
 			return who + " (through any mount or S3 key below a closed parent)"
+		}
+	}
+	return newOwner(then, now, target)
+}
+
+// newOwner names a user whose folder has taken the place of an old one, and whom the folders above it kept out.
+// Closing those again does not stop a program of that user that has the folder open.
+func newOwner(then, now []Gate, target Gate) string {
+	_, groups := named(then)
+	for i, own := range now[:min(len(then), len(now))] {
+		cred := &dfs.Cred{UID: own.UID, GID: stranger, Groups: groups}
+		replaced := !slices.ContainsFunc(then, own.is)
+		keptOut := func(g Gate) bool { return !g.admits(cred, Exec) && (replaced || !slices.ContainsFunc(now, g.is)) }
+		if own.UID != then[i].UID && own.UID != target.UID && slices.ContainsFunc(then[:i], keptOut) && passes(now[i:], cred) && target.shows(cred) {
+			return fmt.Sprintf("user %d, who has made a folder there", own.UID)
 		}
 	}
 	return ""
@@ -57,12 +80,9 @@ func NewReader(then, now []Gate, target Gate) string {
 // newFromTop is NewReader for those who have to pass all folders.
 func newFromTop(then, now []Gate, target Gate) string {
 	users, groups := named(slices.Concat(then, now, []Gate{target}))
-	passes := func(way []Gate, cred *dfs.Cred) bool {
-		return !slices.ContainsFunc(way, func(g Gate) bool { return !g.admits(cred, Exec) })
-	}
 	gains := func(uid uint32, groups ...uint32) bool {
 		cred := &dfs.Cred{UID: uid, GID: stranger, Groups: groups}
-		return passes(now, cred) && !passes(then, cred) && (target.admits(cred, Read) || target.admits(cred, Exec))
+		return passes(now, cred) && !passes(then, cred) && target.shows(cred)
 	}
 	// It can take several groups to pass several folders: then try all that a single old folder does not name.
 	sets := [][]uint32{groups}

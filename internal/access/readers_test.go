@@ -12,6 +12,8 @@ func TestNewReader(t *testing.T) {
 	}
 	private, open, team, listed := dir(0o700, 1, 1), dir(0o755, 1, 1), dir(0o750, 1, 1), dir(0o750, 1, 1)
 	listed.ACL = ACL{{TagOwner, 7, 0}, {TagUser, 5, 9}, {TagOwnGroup, 5, 0}, {TagMask, 5, 0}, {TagOther, 0, 0}}.Encode()
+	same := private
+	same.Ino = 7
 	for name, c := range map[string]struct {
 		then, now []Gate
 		mode      uint32
@@ -23,6 +25,9 @@ func TestNewReader(t *testing.T) {
 		"closed above":       {[]Gate{private, private}, []Gate{private, open}, 0o644, "all users (through any mount or S3 key below a closed parent)"},
 		"open to all before": {[]Gate{open}, []Gate{dir(0o777, 2, 2)}, 0o644, ""},
 		"another owner":      {[]Gate{private}, []Gate{dir(0, 2, 2)}, 0o644, "user 2"},
+		"a stranger within":  {[]Gate{private, open}, []Gate{private, dir(0o755, 2, 2)}, 0o644, "user 2, who has made a folder there"},
+		"closed again":       {[]Gate{same, open}, []Gate{same, dir(0o755, 2, 2)}, 0o644, "user 2, who has made a folder there"},
+		"a member within":    {[]Gate{team, open}, []Gate{team, dir(0o755, 2, 2)}, 0o644, ""},
 		"another group":      {[]Gate{team}, []Gate{dir(0o750, 1, 2)}, 0o644, "group 2"},
 		"two groups":         {[]Gate{team}, []Gate{dir(0o750, 1, 2), dir(0o750, 1, 3)}, 0o644, "members of other groups"},
 		"a new ACL":          {[]Gate{team}, []Gate{listed}, 0o644, "user 9"},

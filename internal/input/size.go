@@ -1,4 +1,4 @@
-// Package input reads what people type: sizes, durations, times, addresses and words. It accepts each
+// Package input reads what people type: sizes, durations, times, addresses, paths and words. It accepts each
 // form that has only one meaning, whatever its case and spaces. Its errors say what is accepted, with an
 // example. The caller adds the text, and where it came from.
 package input

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"dfs/internal/input"
 )
 
 // Mount is one line of the table.
@@ -107,7 +109,7 @@ func Covers(folder, path string) (bool, error) {
 
 // resolve makes a path absolute, and follows the symlinks in the part of it that exists.
 func resolve(path string) (string, error) {
-	path, err := filepath.Abs(path)
+	path, err := input.Path(path)
 	if err != nil {
 		return "", err
 	}

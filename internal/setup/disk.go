@@ -15,6 +15,7 @@ import (
 	"dfs/chunk"
 	"dfs/internal/cli"
 	"dfs/internal/disk"
+	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/proto/adminpb"
 )
@@ -28,7 +29,7 @@ func (g *Link) ChangeDisks(ctx context.Context, out io.Writer, dir, class string
 	if err := NeedServices(); err != nil {
 		return err
 	}
-	dir, err := filepath.Abs(dir)
+	dir, err := input.Path(dir)
 	if err != nil {
 		return err
 	}

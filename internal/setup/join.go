@@ -200,7 +200,7 @@ func (s *Plan) checkDisks() error {
 		others[i] = filepath.Clean(others[i])
 	}
 	for i, given := range s.Disks {
-		dir, err := filepath.Abs(given)
+		dir, err := input.Path(given)
 		if covers, _ := mountinfo.Covers(s.Mount, dir); covers && s.Mount != "" { // CheckDisk finds what is wrong with a path
 			err = errors.New("the mount would hide it: choose a folder such as /srv/dfs")
 		}
@@ -346,7 +346,7 @@ func (s *Plan) besideOthers(token *auth.Token) (machine.Variables, error) {
 }
 
 func (s *Plan) startMount(ctx context.Context) (err error) {
-	point, err := filepath.Abs(s.Mount)
+	point, err := input.Path(s.Mount)
 	if err == nil {
 		err = os.MkdirAll(point, 0o755)
 	}

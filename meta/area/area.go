@@ -20,7 +20,6 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/query"
-	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/rpc"
 )
@@ -255,67 +254,6 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 	}
 	r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Done: true})
 	return duty.OrErrno(err, r.Errno)
-}
-
-// Unpack writes those bytes again that share a record with other files. A record has bytes of one area only from
-// then on.
-func (k *Keeper) Unpack(folder dfs.Ino) error { return k.unpackFolder(k.ctx, folder) }
-
-func (k *Keeper) unpackFolder(ctx context.Context, folder dfs.Ino) error {
-	return k.unpack(ctx, func(v meta.View, fn func(dfs.FileExtent) error) error { return query.EachPacked(v, folder, fn) })
-}
-
-// UnpackFiles is Unpack for some files that have just entered their areas.
-func (k *Keeper) UnpackFiles(files []*dfs.Attr) error {
-	return k.unpack(k.ctx, func(v meta.View, fn func(dfs.FileExtent) error) error {
-		for _, f := range files {
-			if err := query.EachPackedOf(v, f.Ino, f.Area, fn); err != nil && !errors.Is(err, dfs.ESTALE) {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-func (k *Keeper) unpack(ctx context.Context, each func(meta.View, func(dfs.FileExtent) error) error) (err error) {
-	var mover repair.Mover
-	defer func() {
-		if mover != nil {
-			err = errors.Join(err, mover.Close())
-		}
-	}()
-	var list []dfs.FileExtent
-	size := uint64(0)
-	gather := func() error {
-		if len(list) == 0 {
-			return nil
-		}
-		if mover == nil {
-			if mover, err = k.term.OpenMover(k.ctx); err != nil {
-				return err
-			}
-		}
-		err := mover.Gather(ctx, list)
-		if list, size = nil, 0; errors.Is(err, dfs.ENOSPC) {
-			return errNoSpace
-		}
-		return err
-	}
-	err = k.node.Frozen(func(v meta.View) error {
-		return each(v, func(e dfs.FileExtent) error {
-			if size+uint64(e.Len) > UnpackBytes || len(list) == repair.GatherPieces {
-				if err := gather(); err != nil {
-					return err
-				}
-			}
-			list, size = append(list, e), size+uint64(e.Len)
-			return k.ctx.Err()
-		})
-	})
-	if err != nil {
-		return err
-	}
-	return gather()
 }
 
 // Of returns the area that has a folder.

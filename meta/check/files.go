@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/errand"
 	"dfs/meta/group"
 	"dfs/meta/query"
@@ -48,7 +49,15 @@ func FilesOf(ctx context.Context, g *group.Group, chunks map[dfs.ChunkID]bool, i
 	for _, h := range names {
 		paths[dfs.Ino(h.Wanted)] = string(h.Path)
 	}
-	return owners, paths, err
+	return owners, paths, cmp.Or(err, g.ReadLong(ctx, func(v meta.View) (err error) {
+		folders := map[dfs.Ino]string{dfs.RootIno: "/"}
+		for ino := range inodes {
+			if paths[ino] == "" && err == nil {
+				paths[ino], err = query.VersionPath(v, ino, folders)
+			}
+		}
+		return err
+	}))
 }
 
 // search has all parts of a search read.

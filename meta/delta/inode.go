@@ -60,7 +60,9 @@ func (w *walker) describe(c *mirrorpb.Change, in, parent *row.Inode) error {
 	if c.Protections = in.Flags & access.Protections; in.IsFile() {
 		c.Size = in.Size
 	}
-	if in.IsDir() && (in.Flags&dfs.FlagOwnPolicy != 0 || parent != nil && parent.Layout != in.Layout) {
+	// The copy of the top has another parent, so a change to the policy of the source's parent has to be spelt out.
+	changedTop := parent == nil && c.Differs&uint32(mirrorpb.Change_POLICY) != 0
+	if in.IsDir() && (in.Flags&dfs.FlagOwnPolicy != 0 || parent != nil && parent.Layout != in.Layout || changedTop) {
 		c.Policy = uint32(in.Layout)
 	}
 	if !w.req.Content {

@@ -78,14 +78,14 @@ func (w *walker) pathOf(v meta.View, ino dfs.Ino) (path string, err error) {
 	}
 	w.paths[key] = ""
 	var names []string
-	for ino != w.Top {
+	for depth := 0; ino != w.Top; {
 		in, err := inode(v, ino)
 		if in == nil || in.S3.Uploads || len(names) > hintsMax {
 			return "", err
 		}
 		open, openErr := w.isOpen(v, in)
 		at, err := w.nameOfFolder(v, in)
-		if !open || at.name == "" {
+		if depth = deeper(depth, at.name); !open || at.name == "" || w.tooDeep(depth) {
 			return "", cmp.Or(err, openErr)
 		}
 		names, ino = append(names, at.name), at.Folder

@@ -51,6 +51,7 @@ type Limits struct {
 	Bytes   int // of the reply, which its last change may pass
 	Names   int // to look at
 	Extents int // of a file, for one change
+	Path    int // bytes of a cursor up to a folder. A deeper one is unknown. 0: any
 }
 
 // Page returns the changes after a request's cursor. It fails with ESTALE if a snapshot is gone, with ENOENT if To lacks the top, and

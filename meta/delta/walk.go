@@ -42,7 +42,13 @@ type folder struct {
 	in, was *row.Inode // was is nil if all its names are new
 	up      *folder
 	name    string
+	depth   int // see deeper
 }
+
+// deeper adds a name to the bytes of a cursor.
+func deeper(depth int, name string) int { return depth + len(name) + 3 }
+
+func (w *walker) tooDeep(depth int) bool { return w.limits.Path > 0 && depth > w.limits.Path }
 
 // names returns the way from the top to a name in the folder.
 func (f *folder) names(name string) []string {
@@ -212,7 +218,7 @@ func (w *walker) visit(f *folder, e *entry, below [][]byte, off uint64) error {
 		}
 	}
 	if in.IsDir() {
-		inner := &folder{in: in, was: was, up: f, name: e.name}
+		inner := &folder{in: in, was: was, up: f, name: e.name, depth: deeper(f.depth, e.name)}
 		if below == nil {
 			w.emit(c)
 			if err := w.pause(inner, "", 0); err != nil {
@@ -257,6 +263,7 @@ func (w *walker) compare(f *folder, e *entry) (c *mirrorpb.Change, was, in *row.
 	} else if in != nil && in.IsDir() {
 		c.Kind = mirrorpb.Change_ENTER
 		known, err = w.isOpen(w.to, in)
+		known = known && !w.tooDeep(deeper(f.depth, e.name))
 	}
 	switch {
 	case err != nil || c.Mode == 0:

@@ -24,6 +24,7 @@ type Config struct {
 	Suspect   func(...dfs.Ino) // notes inodes that may be orphans now
 	Reap      func()           // frees the orphans that no session has open
 	OpenMover func(context.Context) (repair.Mover, error)
+	Gone      func() func(dfs.ChunkID) bool // see repair.Keeper.Gone
 	// ReapFor frees at least the idle orphans that count for some quotas.
 	ReapFor func(quotas []meta.QuotaID)
 	// Audit adds a call that has not failed to the log of security.
@@ -88,7 +89,11 @@ func (t *Term) MountsText(ids []dfs.SessionID) string {
 	var names []string
 	for _, id := range ids[:min(len(ids), most)] {
 		_ = t.Group().Node().LocalRead(func(v meta.View) error { // without it, the text has the number only
-			s, _, err := v.Session(id)
+			s, lives, err := v.Session(id)
+			if !lives {
+				names = append(names, fmt.Sprintf("the mount that had session %v", id))
+				return err
+			}
 			names = append(names, fmt.Sprintf("the mount %s on %s (session %v)", cmp.Or(s.Mountpoint, "without a path"), s.Host, id))
 			return err
 		})

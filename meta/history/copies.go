@@ -34,7 +34,7 @@ func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path s
 			return meta.Snapshot{}, err
 		}
 	}
-	made, err := snapshotter{k: k, patience: flushBrief, withoutLate: true, likely: strings.SplitN(path, "/", likelyMax)}.one(ctx, op)
+	made, err := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, likely: strings.SplitN(path, "/", likelyMax)}.one(ctx, op)
 	if errors.Is(err, dfs.EMLINK) {
 		err = status.Error(codes.FailedPrecondition, "there are too many named snapshots: remove some of 'dfs snapshot list'")
 	} else if !errors.Is(err, dfs.EEXIST) {
@@ -55,4 +55,16 @@ func (k *Keeper) Thin(ctx context.Context, list []meta.Snapshot, keep meta.Sched
 		list, err = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number == number }), k.Remove(ctx, number)
 	}
 	return err
+}
+
+// FlushArea has the mounts that see an area write back, and returns those whose changes the leader may still lack.
+func (k *Keeper) FlushArea(ctx context.Context, area dfs.Ino) (late []dfs.SessionID, _ error) {
+	c, err := k.newCut([]dfs.Ino{area})
+	if err != nil {
+		return nil, k.group.Failure(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushBrief)
+	defer cancel()
+	leases := k.term.Leases
+	return slices.Concat(leases.Flush(ctx, c), leases.Lapsed(c), leases.Abandoned(c)), nil
 }

@@ -10,8 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/lease"
+	"dfs/meta/query"
 	"dfs/rpc"
 )
 
@@ -33,6 +35,7 @@ type snapshotter struct {
 	k           *Keeper
 	patience    time.Duration // for the mounts to flush
 	withoutLate bool          // else a late mount makes it fail
+	forCopy     bool          // a lapsed mount is late too: the copy may be the last one
 	lacks       *bool         // is set if a mount was late, which a snapshot below meta.TrustLevel cannot store; may be nil
 	likely      []string      // names that the path of the area may have
 }
@@ -72,12 +75,23 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 // snapshotBatch is how many commands about snapshots one proposal has. Each reads the snapshots of its area.
 const snapshotBatch = 32
 
+const lapsePoll = 2 * time.Second
+
 func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSnapshot) error {
 	k := sn.k
 	flush, cancel := context.WithTimeout(ctx, sn.patience)
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
 	late := k.term.Leases.Flush(flush, c)
+	// A mount that has lost its session early may only be stalled. It gets as long as one that nobody has disturbed.
+	for !sn.withoutLate && len(late) == 0 && len(k.term.Leases.Lapsed(c)) > 0 {
+		if late = k.term.Leases.Lapsed(c); wait.For(flush, lapsePoll) {
+			late = k.term.Leases.Flush(flush, c)
+		}
+	}
+	if sn.forCopy {
+		late = append(late, k.term.Leases.Lapsed(c)...)
+	}
 	abandoned := k.term.Leases.Abandoned(c)
 	switch late = append(late, abandoned...); {
 	case len(late) == 0:
@@ -106,7 +120,7 @@ func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]m
 			continue
 		}
 		err := k.node.Frozen(func(v meta.View) (err error) {
-			op.Path, err = v.AreaPath(op.Area, sn.likely...)
+			op.Path, err = query.AreaPath(v, op.Area, sn.likely...)
 			return err
 		})
 		if err != nil {

@@ -129,7 +129,7 @@ func (k *Keeper) FolderSchedule(ctx context.Context, req *adminpb.FolderSchedule
 	out := &adminpb.FolderScheduleReply{}
 	return out, k.group.ReadLong(ctx, func(v meta.View) error {
 		s, err := ScheduleIn(v, k.group.Map(), area)
-		path, pathErr := v.AreaPath(max(s.Area, dfs.RootIno))
+		path, pathErr := query.AreaPath(v, max(s.Area, dfs.RootIno))
 		out.Schedule = scheduleToProto(&s, path)
 		return cmp.Or(err, pathErr)
 	})

@@ -17,6 +17,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/lease"
+	"dfs/meta/leftout"
 	"dfs/meta/query"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -35,7 +36,7 @@ var unchecked = dfs.Cred{Checked: true}
 // recovery makes a tree of today as it was in a snapshot, in place. It leaves what is unchanged, so quotas, open folders and
 // mounts stay. Another recovery continues where one was interrupted.
 type recovery struct {
-	protected error // names the first inode that chattr keeps as it is; the rest is restored all the same
+	protected leftout.Reasons // what stays as it is; the rest is restored all the same
 
 	k        *Keeper
 	ctx      context.Context
@@ -104,7 +105,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	}
 	if err == nil {
 		if err = r.run(req); err == nil || errors.Is(err, meta.ErrLeftOut) {
-			err = cmp.Or(r.protected, err)
+			err = cmp.Or(r.protected.Err(), err)
 		}
 	}
 	if err == nil {
@@ -116,7 +117,7 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	for area := range r.packed {
 		err = cmp.Or(err, k.group.Failure(k.cfg.Areas.Unpack(area)))
 	}
-	return duty.RefusedFor(err)
+	return duty.RefusedFor(cmp.Or(err, plan.gone))
 }
 
 // run makes the folders above the target that are missing, then the target.
@@ -320,7 +321,7 @@ func (r *recovery) folder(dir *namePair) error {
 	op, widens, err := r.narrowing(dir)
 	if op != nil && access.MayChange(&dir.now, access.Alters) != nil {
 		r.kept++
-		r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is with all below, because it is immutable or append-only, and had stricter permissions (see lsattr): %w", r.nameOf(dir), dfs.EPERM))
+		r.protected.Add(r.nameOf(dir), "stays as it is with all below, because it is immutable or append-only, and had stricter permissions (see lsattr)")
 		return nil
 	} else if op != nil {
 		_, err = r.change(op)
@@ -342,8 +343,13 @@ func (r *recovery) folder(dir *namePair) error {
 		return err
 	}
 	if widens && r.kept > kept {
-		r.protected = cmp.Or(r.protected, fmt.Errorf("%q does not get its old permissions, which would open files of today that stay below it: check these, and use chmod or chown: %w", r.nameOf(dir), dfs.EPERM))
+		r.protected.Add(r.nameOf(dir), "does not get its old permissions, which would open files of today that stay below it: check these, and use chmod or chown")
 		return nil
+	}
+	if widens {
+		if opens, err := r.opensVersions(dir); opens || err != nil {
+			return err
+		}
 	}
 	err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 		dir.now, err = v.GetAttr(dir.now.Ino)
@@ -353,6 +359,19 @@ func (r *recovery) folder(dir *namePair) error {
 		_, err = r.change(&meta.Recover{From: dir.old.Ino.In(r.snapshot.Slot()), Into: dir.now.Ino})
 	}
 	return err
+}
+
+// opensVersions reports whether the old permissions of a folder could give S3 versions new readers.
+func (r *recovery) opensVersions(dir *namePair) (bool, error) {
+	var below string
+	err := r.k.group.ReadLong(r.ctx, func(v meta.View) (err error) {
+		below, err = query.GuardedVersion(v, &r.snapshot, dir.old.Ino, &dir.now, r.ctx.Err)
+		return err
+	})
+	if below != "" {
+		r.protected.Add(r.nameOf(dir), fmt.Sprintf("does not get its old permissions, which would open S3 versions that the snapshot lacks, such as one of %q: check these, and use chmod or chown", path.Join(r.at.path, below)))
+	}
+	return below != "", err
 }
 
 func (r *recovery) nameOf(dir *namePair) string { return cmp.Or(dir.name, r.place.Path()) }
@@ -449,7 +468,7 @@ func (r *recovery) spareProtected(dir *dfs.Attr, p *namePair) {
 	if p.same || p.hides == "" && access.MayChange(&p.now, access.Alters) == nil && (folders || access.MayChange(dir, p.now.Ino == 0) == nil) {
 		return
 	}
-	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", path.Join(r.at.path, cmp.Or(p.hides, p.name)), dfs.EPERM))
+	r.protected.Add(path.Join(r.at.path, cmp.Or(p.hides, p.name)), "stays as it is, because it or its folder is immutable or append-only (see lsattr)")
 	if !folders {
 		p.old, p.same = dfs.Attr{}, true
 	}
@@ -464,7 +483,7 @@ func (r *recovery) spareBucket(p *namePair) error {
 		in, err := v.InodeRow(p.now.Ino)
 		if in != nil && in.S3.Versions.Rule != nil {
 			p.old, p.same = dfs.Attr{}, true
-			r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it is a bucket with versions: move it, or remove it by S3: %w", path.Join(r.at.path, p.name), dfs.EPERM))
+			r.protected.Add(path.Join(r.at.path, p.name), "stays as it is, because it is a bucket with versions: move it, or remove it by S3")
 		}
 		return err
 	})

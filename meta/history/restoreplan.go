@@ -17,6 +17,7 @@ import (
 	"dfs/meta/keys"
 	"dfs/meta/query"
 	"dfs/meta/quota"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -54,6 +55,7 @@ func (k *Keeper) recallWrites(ctx context.Context, t *adminpb.Target) error {
 type restorePlan struct {
 	query.Plan
 	readers []string
+	gone    error // the snapshot has files that cannot be read
 }
 
 // readersMax bounds restorePlan.readers.
@@ -115,7 +117,7 @@ func sourceFor(v meta.View, snapshot uint64, place meta.Target, within string) d
 }
 
 // addS3Readers adds the keys and buckets that would get files which they never had. One that is older than the snapshot
-// has had the files at its path before.
+// has had the files at its path before, unless it has moved there.
 func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Target) error {
 	s, err := v.Snapshot(snapshot)
 	if err != nil {
@@ -138,28 +140,49 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 			p.addReader("the %s %q, because the files were outside %q then", kind, name, at)
 			return nil
 		}
-		if r.Made < s.Time.Sec {
-			return nil
-		}
 		old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: at[1:]}) // either may be missing
 		now, _ := v.Walk(dfs.RootIno, at)
+		if old.IsDir() && old.Ino.Real() != now.Ino && r.cameLater(v, &s, old.Ino.Real()) {
+			p.addReader("the %s %q, whose folder was elsewhere then", kind, name)
+			return nil
+		} else if r.Made < s.Time.Sec {
+			return nil
+		}
 		for !other[at] && at != "/" {
 			at = path.Dir(at)
 		}
 		if other[at] {
 			p.addReader("the %s %q, because %q is another folder today", kind, name, at)
-		} else if old.IsDir() && (!now.IsDir() || r.Cred != nil && then.CouldReach(old.Ino, r.Cred) != nil) {
+		} else if old.IsDir() && (!now.IsDir() || r.HasPolicy && r.Made > s.Time.Sec || r.Cred != nil && then.CouldReach(old.Ino, r.Cred) != nil) {
 			p.addReader("the %s %q, which is newer than the snapshot", kind, name)
 		}
 		return nil
 	})
 }
 
+// cameLater reports whether a key or bucket may have followed its folder to the path that another one had in a snapshot.
+func (r *S3Root) cameLater(v meta.View, s *meta.Snapshot, other dfs.Ino) bool {
+	if r.Folder == 0 || r.Folder == other {
+		return false
+	}
+	if was, _ := v.Of(s).InodeRow(r.Folder); was != nil && was.Nlink > 0 {
+		return true
+	}
+	for in, _ := v.InodeRow(r.Folder); in != nil && in.Ino != dfs.RootIno; in, _ = v.InodeRow(in.Parent) {
+		if in.MovedAt >= s.Time.Sec {
+			return true
+		}
+	}
+	return false
+}
+
 // S3Root is the folder to which an access key or a bucket is limited.
 type S3Root struct {
 	Name, Path string
+	Folder     dfs.Ino // that it follows; 0: it has only the path
 	Made       int64
 	Cred       *dfs.Cred // nil for a bucket, whose policy can let anybody in
+	HasPolicy  bool      // of a bucket
 }
 
 // EachS3Root calls fn for all keys and buckets, with their paths of today.
@@ -168,11 +191,11 @@ func EachS3Root(v meta.View, fn func(S3Root) error) error {
 	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, key)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(key.Actor.GetFolder()), string(key.Actor.GetPath()))
-		return true, cmp.Or(err, pathErr, fn(S3Root{key.Name, at, key.Made, new(rpc.CredFromProto(key.Actor.GetCred()))}))
+		return true, cmp.Or(err, pathErr, fn(S3Root{key.Name, at, dfs.Ino(key.Actor.GetFolder()), key.Made, new(rpc.CredFromProto(key.Actor.GetCred())), false}))
 	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, bucket)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(bucket.Folder), string(bucket.Path))
-		return true, cmp.Or(err, pathErr, fn(S3Root{bucket.Name, at, bucket.Made, nil}))
+		return true, cmp.Or(err, pathErr, fn(S3Root{bucket.Name, at, dfs.Ino(bucket.Folder), bucket.Made, nil, len(bucket.Settings[object.PolicySetting]) > 0}))
 	}))
 }
 
@@ -192,6 +215,16 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 		}
 		if plan.Reader != "" {
 			plan.addReader("%s, whom the folders above admit today", plan.Reader)
+		} else if plan.Holder != "" {
+			plan.addReader("%s", plan.Holder)
+		}
+		if old, absent := v.Then(snapshot, place); absent == nil {
+			if err := query.CheckNoneGone(v, old.Ino, snapshot, k.term.Gone()); errors.Is(err, query.ErrGone) {
+				plan.gone = fmt.Errorf("the snapshot: %w", err)
+				plan.Notes = append(plan.Notes, "the snapshot has lost data, so readable files may be replaced by unreadable ones: see 'dfs check --lost'")
+			} else if err != nil {
+				return err
+			}
 		}
 		refusal, err = k.spareTenants(v, &plan)
 		if at := k.cfg.Copies().Fenced(place.Path()); at != "" {

@@ -1,5 +1,9 @@
-// Package keys reads a folder as a bucket of S3: it finds and lists objects by their keys. It is pure.
+// Package keys reads a folder as a bucket of S3: it finds and lists objects by their keys. Its only state is Sorted.
 // docs/internals/s3.md has the rules.
+//
+// Lock order:
+//
+//	Sorted.sorting > Sorted.mu
 package keys
 
 import (
@@ -9,8 +13,10 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/workfolder"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // Scope is a bucket as a user sees it.
@@ -26,6 +32,9 @@ type Scope struct {
 	ByRules  bool   // lifecycle rules act. They see the versions from deleted private folders too, which else only root could remove
 
 	Folder, HomeFolder dfs.Ino // which had those paths, and may have moved; 0: only the path counts
+
+	// Overtaken has the keys whose ids the leader has fixed for this request, with the number of their newest row before that.
+	Overtaken map[string]uint64
 }
 
 // Bucket reads one bucket. It follows no symlink.
@@ -34,21 +43,24 @@ type Bucket struct {
 	// Seen has the inodes of today that the answers depend on, also after a verdict. Mounts may have unsent changes of them.
 	Seen []dfs.Ino
 	// Loose has the files in the answers whose ids would be lost with their next change.
-	Loose []*row.Inode
+	Loose []versions.Shown
 
 	meta.KeyReader
 	today  meta.View
 	top    *row.Inode
 	parent *row.Inode // nil: the bucket is the root
 	slot   dfs.Slot   // of the snapshot; 0: none
-	viewer uint32     // for versions.Key.Admits
+	viewer dfs.Cred   // for versions.Key.Admits
+
+	listsVersions bool
+	overtaken     map[string]uint64 // see Scope
 }
 
 // Open opens a bucket. It fails with ENXIO if the path leads to no folder. The result is never nil.
 func Open(v meta.View, s *Scope) (*Bucket, error) {
-	k := &Bucket{today: v, KeyReader: meta.KeyReader{V: v, Cred: &s.Cred, Uploads: s.Uploads, ByACL: s.ByACL}}
+	k := &Bucket{today: v, overtaken: s.Overtaken, KeyReader: meta.KeyReader{V: v, Cred: &s.Cred, Uploads: s.Uploads, ByACL: s.ByACL}}
 	if !s.ByRules {
-		k.viewer = s.Cred.UID
+		k.viewer = s.Cred
 	}
 	k.Inode = func(ino dfs.Ino) (*row.Inode, error) {
 		in, err := k.V.InodeRow(ino)
@@ -65,7 +77,7 @@ func Open(v meta.View, s *Scope) (*Bucket, error) {
 			break
 		}
 		if i >= trusted {
-			err = v.May(at, k.Cred, meta.MayExec)
+			err = k.MayUse(at, meta.MayExec)
 		}
 		if i == len(names)-1 {
 			place, k.parent = meta.Name{Parent: at.Ino, Name: name}, at
@@ -179,5 +191,9 @@ func inBucketName(name string) string {
 // Way walks towards a key.
 func (k *Bucket) Way(key string) (Way, error) {
 	w, err := k.Walk(k.top, meta.Spot{Folder: k.top.Ino, Key: key, Uploads: k.Uploads, Unmade: k.Uploads})
+	staged := func(e meta.Entrance) bool { return workfolder.IsStaged(e.Folder, e.Name) }
+	if err == nil && (slices.ContainsFunc(w.Steps, staged) || workfolder.IsStaged(w.Folder, w.Key)) {
+		err = dfs.EACCES
+	}
 	return Way{w}, err
 }

@@ -20,7 +20,8 @@ type Object struct {
 	Xattrs  []object.Xattr
 	Extents []dfs.Extent // the first ones
 	More    bool
-	Closed  bool // its mode keeps others out, or that of a folder from the bucket down
+	MovedAt int64 // see Way.MovedAt
+	Closed  bool  // its mode keeps others out, or that of a folder from the bucket down
 
 	Version object.VersionID // with ENOENT: that of a delete marker
 	Lock    object.Lock
@@ -35,15 +36,16 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 	if err != nil {
 		return o, err
 	}
-	p, lostGate, err := k.Pick(&w, version)
+	p, lostGate, err := k.pickLasting(&w, key, version)
 	in := p.In
 	if o.Version, o.Old = p.ID, p.Old != nil; err != nil || in == nil {
 		return o, orVerdict(err, dfs.ENOENT)
 	}
-	if err := k.V.May(in, k.Cred, meta.MayRead); err != nil {
+	if err := k.MayUse(in, meta.MayRead); err != nil {
 		return o, err
 	}
-	if o.lostGate = lostGate; o.Version != 0 {
+	k.show(key, in)
+	if o.lostGate, o.MovedAt = lostGate, w.MovedAt(); o.Version != 0 {
 		o.Lock = in.S3.Versions.Lock
 	}
 	o.Closed = lostGate || !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })
@@ -55,6 +57,9 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 	}
 	if o.Xattrs, err = k.V.ObjectXattrs(in); err == nil && extents > 0 {
 		o.Extents, o.More, err = k.V.ExtentsOf(in, 0, extents)
+	}
+	if o.Digest.ETag == "" {
+		object.MarkStaleTags(o.Xattrs, &in.Attr, in.S3.DigestRow)
 	}
 	return o, err
 }
@@ -80,15 +85,18 @@ func (k *Bucket) MayAge(key string, file *dfs.Attr, to dfs.Layout) bool {
 
 // OldRights returns the bounds for a copy of an object that Find has returned. target is the key of the copy in the bucket of
 // today; empty: it goes to another bucket.
-func (k *Bucket) OldRights(key string, o *Object, target string) (r meta.OldRights, err error) {
+func (k *Bucket) OldRights(key string, o *Object, target string) (r access.OldRights, err error) {
 	if k.slot == 0 && !o.Old {
 		return r, nil
 	}
-	if r.Restores, r.UID = o.Old && key == target, o.Attr.UID; o.lostGate {
+	if r.Restores, r.UID = o.Old && key == target, o.Attr.UID; r.Restores {
+		r.Version = uint64(o.Version)
+	}
+	if o.lostGate {
 		r.Mode, r.GID, r.Closed = dfs.TypeFile|o.Attr.Mode&0o700, o.Attr.GID, uint32(strings.Count(key, "/"))
 		return r, nil
 	} else if r.Restores && k.hasRightsOf(key, o) {
-		return meta.OldRights{}, nil // as any other write, it keeps the owner
+		return access.OldRights{}, nil // as any other write, it keeps the owner
 	}
 	then, err := k.gatesTo(key)
 	var now []access.Gate

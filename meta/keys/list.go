@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/workfolder"
 	"dfs/meta"
 	"dfs/meta/row"
 	"dfs/object"
@@ -15,7 +16,8 @@ import (
 type Query struct {
 	Prefix, Delimiter, After string
 	Limit                    int
-	Sort                     bool // read all names of a large folder without an order index
+	Sort                     bool    // read all names of a large folder without an order index
+	Sorted                   *Sorted // may be nil
 
 	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After, or see object.FromBit
 	MayRepeat    bool             // if that version is gone, its key begins again. Else the listing fails with object.Unmet
@@ -34,6 +36,8 @@ type Listed struct {
 	Change        uint64
 	UID           uint32
 	object.Digest // with an ETag, once it is described
+
+	moved int64 // see Way.MovedAt
 }
 
 // Page is a part of a bucket.
@@ -53,6 +57,7 @@ type lister struct {
 	q      Query
 	page   Page
 	from   string // smaller keys are behind it
+	moved  int64  // see Way.MovedAt, for the folder that it is in
 	looked int
 	done   bool
 }
@@ -69,6 +74,7 @@ func (k *Bucket) List(q Query) (Page, error) {
 	w, err := k.Way(q.Prefix)
 	if err == nil && !w.Deep() {
 		if err = k.May(w.Dir, meta.MayRead); err == nil && q.Limit > 0 {
+			l.moved = w.MovedAt()
 			err = l.folder(w.Dir, strings.TrimSuffix(q.Prefix, w.Key))
 		}
 	}
@@ -99,14 +105,27 @@ func (l *lister) add(key string, ino dfs.Ino) {
 		l.page.Next, l.done = l.page.Keys[n-1].Key, true
 		return
 	}
-	l.page.Keys = append(l.page.Keys, Listed{Key: key, Ino: ino})
+	l.page.Keys = append(l.page.Keys, Listed{Key: key, Ino: ino, moved: l.moved})
 	l.pass(key)
+}
+
+// isHollow reports whether a folder is known to have no keys.
+func (l *lister) isHollow(dir *row.Inode) bool {
+	return dir.S3.Versions.Hollow && l.V.SnapshotNumber == 0
+}
+
+// lacksOrder voids the page if a folder needs an order index first.
+func (l *lister) lacksOrder(dir *row.Inode) bool {
+	lacks := (dir.Size > sortedMax || dir.S3.Versions.Hollows > hollowsMax) && !indexed(l.V, dir) && l.slot == 0 && !l.q.Sort
+	if lacks {
+		l.page.Unordered, l.done = dir.Ino, true
+	}
+	return lacks
 }
 
 // folder lists a folder whose key is base.
 func (l *lister) folder(dir *row.Inode, base string) error {
-	if dir.Size > sortedMax && !indexed(l.V, dir) && l.slot == 0 && !l.q.Sort {
-		l.page.Unordered, l.done = dir.Ino, true
+	if l.isHollow(dir) || l.lacksOrder(dir) {
 		return nil
 	}
 	own := base != "" && base >= l.from && meta.IsKey(dir)
@@ -122,18 +141,21 @@ func (l *lister) folder(dir *row.Inode, base string) error {
 		}
 		var list []row.Child
 		var err error
-		if list, more, err = children(l.V, dir, start, wanted); err != nil {
+		if list, more, err = children(l.V, l.q.Sorted, dir, start, wanted); err != nil {
 			return err
 		}
 		if own && (len(list) == 0 || list[0].Part != "") {
 			l.add(base, dir.Ino)
 		}
 		had := len(l.page.Keys) + l.looked
+		l.page.Keys = slices.Grow(l.page.Keys, min(len(list), l.q.Limit-len(l.page.Keys)))
 		for _, c := range list {
 			if l.done {
 				break
 			}
-			if err := l.child(base+c.Part, c); err != nil {
+			if workfolder.IsStaged(dir.Ino, strings.TrimSuffix(c.Part, "/")) {
+				l.skip(base + c.Part)
+			} else if err := l.child(base+c.Part, c); err != nil {
 				return err
 			}
 			start = c.Part + "\x01"
@@ -152,7 +174,7 @@ func (l *lister) child(key string, c row.Child) error {
 	case !strings.HasPrefix(key, l.q.Prefix):
 		l.done = true
 	case key < l.from && (!folder || common != "" || !strings.HasPrefix(l.from, key)):
-	case len(key) > most, !folder && key == "":
+	case len(key) > most, c.Ino == 0, !folder && key == "":
 		l.skip(key)
 	case common != "" && folder:
 		has, err := l.hasKeys(c.Ino, object.KeyMax/2)
@@ -179,7 +201,9 @@ func (l *lister) child(key string, c row.Child) error {
 		dir, err := l.Inode(c.Ino)
 		if err == nil && dir != nil {
 			if err = l.May(dir, meta.MayRead|meta.MayExec); err == nil {
-				err = l.folder(dir, key)
+				above := l.moved
+				l.moved = max(above, dir.MovedAt)
+				err, l.moved = l.folder(dir, key), above
 			}
 		}
 		if err != nil && !meta.IsVerdict(err) {
@@ -196,17 +220,27 @@ func (l *lister) hasKeys(folder dfs.Ino, depthMax int) (has bool, err error) {
 	if err != nil || dir == nil || depthMax == 0 || meta.IsKey(dir) || dir.Size+2 > uint64(dir.Nlink) {
 		return true, meta.FailureOf(err)
 	}
-	if dir.Size == 0 {
-		l.Seen = append(l.Seen, folder)
-		return false, nil
+	switch {
+	case dir.Size == 0, l.isHollow(dir):
+	case dir.S3.Versions.Hollows > hollowsMax && l.lacksOrder(dir):
+		return true, nil
+	case dir.S3.Versions.Hollows > 0 && indexed(l.V, dir):
+		err = l.V.Rows.Scan(row.Key1(row.KindOrder, uint64(folder)), row.After(row.KindOrder, uint64(folder)), func(k, b []byte) (bool, error) {
+			c, err := row.DecodeChild(k, b)
+			if err == nil {
+				has, err = l.hasKeys(c.Ino, depthMax-1)
+			}
+			return !has, err
+		})
+	default:
+		err = l.V.Rows.Scan(row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder)), func(_, b []byte) (bool, error) {
+			list, err := row.DecodeDentries(b)
+			for i := 0; i < len(list) && !has && err == nil; i++ {
+				has, err = l.hasKeys(list[i].Ino, depthMax-1)
+			}
+			return !has, err
+		})
 	}
-	err = l.V.Rows.Scan(row.Key1(row.KindDentry, uint64(folder)), row.After(row.KindDentry, uint64(folder)), func(_, b []byte) (bool, error) {
-		list, err := row.DecodeDentries(b)
-		for i := 0; i < len(list) && !has && err == nil; i++ {
-			has, err = l.hasKeys(list[i].Ino, depthMax-1)
-		}
-		return !has, err
-	})
 	if !has {
 		l.Seen = append(l.Seen, folder)
 	}
@@ -228,27 +262,31 @@ func (k *Bucket) Describe(keys []Listed) error {
 			objects = append(objects, &keys[i])
 		}
 	}
+	in, loose := new(row.Inode), len(k.Loose)
 	return meta.EachOf(k.V.Rows.Scan, row.KindInode, objects, func(x *Listed) uint64 { return uint64(x.Ino) }, func(same []*Listed, _, stored []byte) (bool, error) {
-		in, err := k.V.Named(same[0].Ino, stored)
-		if in == nil && err == nil && same[0].Version != 0 { // an old version has no name
-			in, err = row.DecodeInode(same[0].Ino, stored)
+		if len(k.Loose) > loose { // show has kept the last inode
+			in, loose = new(row.Inode), len(k.Loose)
 		}
-		if in == nil {
+		if err := in.Decode(same[0].Ino, stored); err != nil {
+			return false, err
+		}
+		if named, err := k.V.Names(in); err != nil || !named && same[0].Version == 0 { // an old version has no name
 			return true, err
 		}
 		digest, err := k.Digest(in)
 		if err != nil {
 			return false, err
 		}
-		if err := k.V.May(in, k.Cred, meta.MayRead); meta.IsVerdict(err) { // a sum gives a short secret away
+		if err := k.MayUse(in, meta.MayRead); meta.IsVerdict(err) { // a sum gives a short secret away
 			digest = object.Digest{}
 		} else if err != nil {
 			return false, err
 		}
 		for _, x := range same {
-			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, x.timeOf(&in.Attr), in.UID
+			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, k.timeOf(x, &in.Attr), in.UID
 			if x.Change = in.Change; !x.Old {
-				x.Since, x.Version = object.Since(&in.Attr, digest), k.idOf(in)
+				x.Since, x.Version = max(object.Since(&in.Attr, digest), x.moved), k.idOf(in)
+				k.show(x.Key, in)
 			}
 			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum
 		}
@@ -256,8 +294,11 @@ func (k *Bucket) Describe(keys []Listed) error {
 	})
 }
 
-// sortedMax is how many names a folder may have without an order index.
-const sortedMax = 1024
+// What a folder may have without an order index.
+const (
+	sortedMax  = 1024 // names
+	hollowsMax = 16   // hollow folders
+)
 
 // indexed reports whether the view has a whole order index of a folder.
 func indexed(v meta.View, dir *row.Inode) bool {
@@ -265,7 +306,7 @@ func indexed(v meta.View, dir *row.Inode) bool {
 }
 
 // children returns the next children of a folder in order, from a part on. It tries to return so many.
-func children(v meta.View, dir *row.Inode, from string, wanted int) (list []row.Child, more bool, err error) {
+func children(v meta.View, sorted *Sorted, dir *row.Inode, from string, wanted int) (list []row.Child, more bool, err error) {
 	ino := uint64(dir.Ino)
 	if indexed(v, dir) {
 		err = v.Rows.Scan(append(row.Key1(row.KindOrder, ino), from...), row.After(row.KindOrder, ino), func(k, b []byte) (bool, error) {
@@ -275,27 +316,9 @@ func children(v meta.View, dir *row.Inode, from string, wanted int) (list []row.
 		})
 		return list, len(list) == wanted, err
 	}
-	keepFirst := func() {
-		slices.SortFunc(list, func(a, b row.Child) int {
-			return cmp.Or(strings.Compare(a.Part, b.Part), int(a.Escaped)-int(b.Escaped))
-		})
-		if len(list) > sortedMax {
-			list, more = list[:sortedMax], true
-		}
+	r, err := sorted.runAt(v, dir, from)
+	if err != nil {
+		return nil, false, err
 	}
-	err = v.Rows.Scan(row.Key1(row.KindDentry, ino), row.After(row.KindDentry, ino), func(_, b []byte) (bool, error) {
-		entries, err := row.DecodeDentries(b)
-		for _, e := range entries {
-			c, ok, readErr := meta.ChildOf(e, v.InodeRow)
-			if err = cmp.Or(err, readErr); ok && c.Part >= from && (!more || c.Part <= list[sortedMax-1].Part) {
-				list = append(list, c)
-			}
-		}
-		if len(list) >= 2*sortedMax {
-			keepFirst()
-		}
-		return true, err
-	})
-	keepFirst()
-	return list, more, err
+	return r.next(v, from)
 }

@@ -24,10 +24,42 @@ func (k *Bucket) idOf(in *row.Inode) object.VersionID {
 	if k.Rule() == nil || in == nil {
 		return 0
 	}
-	if versions.IsLoose(k.Rule(), in) {
-		k.Loose = append(k.Loose, in)
-	}
 	return versions.IDOf(k.Rule(), in)
+}
+
+// show notes that an answer has the id of a file under a key.
+func (k *Bucket) show(key string, in *row.Inode) {
+	if versions.IsLoose(k.Rule(), in) {
+		k.Loose = append(k.Loose, versions.Shown{Inode: in, Key: key, ID: k.idOf(in)})
+	}
+}
+
+// standIn returns the row that a read shows in place of a file that mounts keep changing, or nil. The row is younger than the
+// request, so it was the key's current version at some moment of the request.
+func (k *Bucket) standIn(key string, file dfs.Ino) (*row.OldVersion, error) {
+	before, is := k.overtaken[key]
+	if !is {
+		return nil, nil
+	}
+	in, err := k.V.InodeRow(file)
+	newest, rowErr := (&versions.Key{Rows: k.V.Rows, Bucket: k.Folder, Text: key}).Newest(1)
+	if !versions.IsLoose(k.Rule(), in) || len(newest) == 0 || newest[0].Number <= before {
+		return nil, cmp.Or(err, rowErr)
+	}
+	return newest[0], nil
+}
+
+// pickLasting is Pick for a read.
+func (k *Bucket) pickLasting(w *Way, key string, id object.VersionID) (p versions.Picked, lostGate bool, err error) {
+	if p, lostGate, err = k.Pick(w, id); err != nil || id != 0 || p.In == nil {
+		return p, lostGate, err
+	}
+	o, err := k.standIn(key, p.In.Ino)
+	if o != nil {
+		p, lostGate, err = k.Pick(w, o.ID)
+		p.Old = nil
+	}
+	return p, lostGate, err
 }
 
 // Pick finds a version of the key at the end of a way. With 0 it is the object, or the delete marker in its place.
@@ -43,10 +75,21 @@ func (k *Bucket) Pick(w *Way, id object.VersionID) (p versions.Picked, lostGate 
 	if key == nil {
 		return p, false, orVerdict(err, dfs.ENOENT)
 	}
-	if p, err = key.Pick(id, current, k.viewer, k.Inode); id == 0 && p.In != nil { // a mount has hidden the file from S3
+	if p, err = key.Pick(id, current, &k.viewer, k.Inode); id == 0 && p.In != nil { // a mount has hidden the file from S3
 		return versions.Picked{}, false, dfs.ENOENT
 	}
 	return p, p.Old != nil && key.LostGate(p.Old), err
+}
+
+// Missed returns the verdict for the removal of a version that Pick has not found. S3 answers ENOENT with a success.
+func (k *Bucket) Missed(w *Way, id object.VersionID) error {
+	key, err := versions.At(k.V.Rows, w.Dir, w.Key)
+	if key != nil {
+		if stays, err := key.Withholds(id, &k.viewer); stays || err != nil {
+			return orVerdict(err, dfs.EACCES)
+		}
+	}
+	return orVerdict(err, dfs.ENOENT)
 }
 
 // ListVersions is List with the old versions and delete markers of each key, the newest first.
@@ -55,11 +98,17 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 		q.AfterVersion = 0
 		return k.List(q)
 	}
+	k.listsVersions = true
 	l := &versionLister{lister: lister{Bucket: k, q: q, page: Page{NextVersion: object.FromBit}}}
 	err := l.resume()
 	wider := l.q
 	wider.Limit++
 	current, listErr := k.List(wider)
+	current.Keys = slices.DeleteFunc(current.Keys, func(x Listed) bool {
+		o, failure := k.standIn(x.Key, x.Ino)
+		err = cmp.Or(err, failure)
+		return o != nil
+	})
 	if err = cmp.Or(err, listErr); err != nil || current.Unordered != 0 {
 		return current, err
 	}
@@ -92,10 +141,13 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 
 // timeOf returns the mtime of a version if that fits between its neighbours, else about when it came. A mount can set any mtime,
 // and clients choose by these times which versions to restore or delete.
-func (x *Listed) timeOf(a *dfs.Attr) int64 {
+func (k *Bucket) timeOf(x *Listed, a *dfs.Attr) int64 {
 	end := a.Ctime.Sec
 	if x.Old {
 		end = x.Since
+	}
+	if k.listsVersions && x.Follows == 0 && a.Mtime.Sec < a.Btime.Sec && a.Btime.Compare(k.Rule().First) >= 0 { // the key is not older than its first file
+		return min(a.Btime.Sec, end)
 	}
 	if !x.Old && x.Follows == 0 || x.Follows <= a.Mtime.Sec && a.Mtime.Sec <= end {
 		return a.Mtime.Sec
@@ -175,7 +227,7 @@ func (l *versionLister) peek() (_ *Listed, err error) {
 		switch common := l.common(o.Key); {
 		case l.at == nil:
 			l.jump(l.folder + "\xff")
-		case !l.at.Admits(o, l.viewer) || l.ByACL && l.at.LostGate(o):
+		case !l.at.Admits(o, &l.viewer, 0) || l.ByACL && l.at.LostGate(o):
 			l.hidden, l.rows = o.Key, l.rows[1:]
 		case common != "":
 			return &Listed{Key: common}, nil

@@ -22,6 +22,15 @@ func Deepens(v meta.View, s meta.Spot) (bool, error) {
 	return w.Folder != s.Folder, err
 }
 
+// MovedAt returns the last second in which one of the folders was renamed. No object below has had its key for longer, so an
+// old tree that is moved under a lifecycle rule gets its full time.
+func (w *Way) MovedAt() (sec int64) {
+	for _, dir := range w.Folders {
+		sec = max(sec, dir.MovedAt)
+	}
+	return sec
+}
+
 // Emptied returns the names of the folders that may go with so many keys, the deepest first.
 func (w *Way) Emptied(keys int) (list []meta.Entrance) {
 	for i, dir := range slices.Backward(w.Folders) {

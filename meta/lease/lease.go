@@ -77,6 +77,7 @@ type Table struct {
 	mu        sync.Mutex
 	inodes    map[dfs.Ino]*leaseEntry
 	sessions  map[dfs.SessionID]*session
+	lapsed    []*session       // see Lapsed
 	awaiting  int              // sessions in state awaited
 	writers   int              // those that may have changes
 	stirred   time.Time        // the last step of an awaited session towards attaching

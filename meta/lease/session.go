@@ -372,6 +372,7 @@ func (t *Table) Drop(id dfs.SessionID) {
 			s.unknown = false
 			t.unknown.Add(-1)
 		}
+		t.noteLapseLocked(s)
 		t.passLeasesLocked(s)
 		t.revokeLocked(s, sessionGone)
 		t.tidySessionLocked(s)

@@ -36,3 +36,29 @@ func (l *Names) Error() string {
 }
 
 func (*Names) Unwrap() error { return dfs.ENOENT }
+
+// Reasons is the names that a job may not change, with the reason for the first one.
+type Reasons struct {
+	first, why string
+	others     Names
+}
+
+// Add adds a name. why continues a sentence that begins with it.
+func (r *Reasons) Add(path, why string) {
+	if r.why == "" {
+		r.first, r.why = path, why
+	} else if path != r.first {
+		r.others.Add(path)
+	}
+}
+
+// Err is an EPERM, or nil without names.
+func (r *Reasons) Err() error {
+	switch {
+	case r.why == "":
+		return nil
+	case r.others.Count == 0:
+		return fmt.Errorf("%q %s: %w", r.first, r.why, dfs.EPERM)
+	}
+	return fmt.Errorf("%q %s: %w. Also left out: %s", r.first, r.why, dfs.EPERM, r.others.Error())
+}

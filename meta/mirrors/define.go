@@ -269,6 +269,12 @@ func (l *Leader) demote(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb.Copy, 
 	if err == nil {
 		err = l.prepareFence(ctx, f, true)
 	}
+	if err == nil && c.Fence == mirrorpb.Copy_OPEN { // the fence would end a stalled mount's session, and discard its changes
+		var late []dfs.SessionID
+		if late, err = l.cfg.History.FlushArea(ctx, areaAt(c.Folder)); len(late) > 0 {
+			err = refusef("%q stays writable, because %s has not written back: try again when it answers, or has left 'dfs clients list' for 30 s", f.path, l.term.MountsText(late))
+		}
+	}
 	if err == nil {
 		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {
 			c.Fence = cmp.Or(c.Fence, mirrorpb.Copy_CLOSING)

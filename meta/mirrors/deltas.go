@@ -32,7 +32,7 @@ const (
 
 var (
 	workerPage = delta.Limits{Bytes: 512 << 10, Names: 20000, Extents: 4096}
-	userPage   = delta.Limits{Bytes: duty.UserAnswerMax / 2, Names: 20000, Extents: 256}
+	userPage   = delta.Limits{Bytes: duty.UserAnswerMax / 2, Names: 20000, Extents: 256, Path: 12 << 10} // a mount takes questions of 16 KiB
 )
 
 // deltas answers requests for pages.

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/internal/workfolder"
 	"dfs/meta"
 	"dfs/proto/mirrorpb"
 )
@@ -97,6 +98,12 @@ func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased 
 		}
 	}
 	return barred, err
+}
+
+// IsWork reports whether the worker of a mirror creates a work folder.
+func (l *Leader) IsWork(session dfs.SessionID, op *meta.Create) bool {
+	return session != 0 && op.Umask == workfolder.Umask && op.Mode&dfs.TypeMask == dfs.TypeDir &&
+		slices.ContainsFunc(slices.Collect(maps.Values(l.fences.Load().byArea)), func(f fence) bool { return f.worker == session })
 }
 
 // A Pass keeps fences from closing.

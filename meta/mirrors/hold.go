@@ -189,7 +189,7 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 	}
 	for _, p := range l.all() {
 		if s := p.State; p.Kind == mirrorpb.Copy_PROMOTED && p.Folder == c.Folder {
-			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size, Doubted: s.Doubted}}
+			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size, Doubted: s.Doubted, Undone: s.Undone}}
 		}
 	}
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
@@ -198,20 +198,36 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 				return m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id
 			}), ctx.Err)
 		}
-		err = cmp.Or(err, addGates(v, f.Ino, out))
+		err = cmp.Or(err, addGates(v, f.Ino, c.Kind, out))
 		for _, number := range req.Keep {
 			s, missing := v.Snapshot(number)
-			own := s.By == author(c) || c.Kind == mirrorpb.Copy_MIRROR || number == out.Promoted.GetState().GetSnapshot()
+			was := out.Promoted.GetState()
+			own := s.By == author(c) || c.Kind == mirrorpb.Copy_MIRROR || number == was.GetSnapshot() || number == was.GetUndone().GetOwn()
 			if err = cmp.Or(err, meta.FailureOf(missing)); missing == nil && own {
 				out.Kept = append(out.Kept, number)
 			}
 		}
 		return err
 	})
+	if err == nil && len(req.Keep) > 0 && !slices.Contains(out.Kept, req.Keep[0]) {
+		out.Rewound, err = l.isBefore(ctx, c, req.Keep[0])
+	}
 	if err == nil && len(out.Settings) > settingsMax {
 		err = refusef("the quotas, schedules and buckets of the folder take more than %d bytes: copy its parts one by one", settingsMax)
 	}
 	return out, err
+}
+
+// isBefore reports whether the cluster is in a state before a base that it lacks. Each round removes the base before its own,
+// and a shortage takes the older one first.
+func (l *Leader) isBefore(ctx context.Context, c *mirrorpb.Copy, base uint64) (before bool, _ error) {
+	own, err := l.snapshotsBy(ctx, author(c), c.Areas...)
+	err = cmp.Or(err, l.group.Read(ctx, func(v meta.View) error {
+		f, err := v.Features()
+		before = f.LastSnapshot < base || slices.ContainsFunc(own, func(s meta.Snapshot) bool { return s.Number < base })
+		return err
+	}))
+	return before, err
 }
 
 // noteHold stores where the snapshots of a copy will be, before there are any, and how far a mirror in another cluster is.

@@ -20,20 +20,32 @@ import (
 
 // A copy carries the permissions within its tree. This file tells it what else decides who can read a file.
 
+const gatesBytesMax = 64 << 10
+
 // addGates says whom a folder, and those above it, keep out.
-func addGates(v meta.View, folder dfs.Ino, out *mirrorpb.HoldReply) error {
+func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorpb.HoldReply) error {
 	top, err := v.Latest(folder)
 	if top.Inode == nil || err != nil {
 		return err
 	}
 	above, err := top.Ancestors(dfs.RootIno, v.Latest)
-	closed := func(f meta.Version) bool {
+	gate := func(f meta.Version) access.Gate {
 		acl, failure := f.Rows.ACLBytes(f.Inode, dfs.XattrAccessACL)
 		err = cmp.Or(err, failure)
-		return !access.Gate{Attr: f.Attr, ACL: acl}.AdmitsAll(access.Exec)
+		return access.Gate{Attr: f.Attr, ACL: acl}
 	}
+	closed := func(f meta.Version) bool { return !gate(f).AdmitsAll(access.Exec) }
 	out.Closed, out.ClosedAbove = closed(top), slices.ContainsFunc(above, closed)
-	out.Private, out.PrivateAbove = top.Mode&0o011 == 0, slices.ContainsFunc(above, func(f meta.Version) bool { return f.Mode&0o001 == 0 })
+	out.Private, out.PrivateAbove = top.Mode&0o011 == 0, slices.ContainsFunc(above, func(f meta.Version) bool { return f.Mode&0o011 == 0 && f.UID == 0 })
+	if out.ClosedAbove && kind == mirrorpb.Copy_BACKUP {
+		var gates []access.Gate
+		for _, f := range above {
+			gates = append(gates, gate(f))
+		}
+		if text := access.FormatGates(gates); len(text) <= gatesBytesMax {
+			out.GatesAbove = text
+		}
+	}
 	return err
 }
 
@@ -66,7 +78,7 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 				return meta.FailureOf(err)
 			}
 			return add(at.Ino, false)
-		}))
+		}), addNewer(v, req, out))
 	})
 	if err != nil {
 		return nil, err
@@ -74,6 +86,39 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 	slices.Sort(out.Folders)
 	out.Folders = slices.Compact(out.Folders)
 	return out, nil
+}
+
+// addNewer finds the folders that have been shared since a time. Files may have left them just for that. A tenant may have
+// got a second token meanwhile, or a new key for the folder's owner, and that is nobody new.
+func addNewer(v meta.View, req *mirrorpb.GrantsRequest, out *mirrorpb.GrantsReply) error {
+	if req.SinceNanos == 0 {
+		return nil
+	}
+	since, paths := req.SinceNanos/int64(time.Second), delta.Paths(v, dfs.RootIno, func() error { return nil })
+	top, err := paths(dfs.Ino(req.Top))
+	add := func(folder dfs.Ino, at string) {
+		if _, below := object.Below(top, at); below {
+			out.Newer = append(out.Newer, uint64(folder))
+		} else if _, above := object.Below(at, top); above {
+			out.Newer = append(out.Newer, req.Top)
+		}
+	}
+	first, mountsErr := certs.FirstLimited(v)
+	for area, made := range first {
+		at, pathErr := paths(area)
+		if err = cmp.Or(err, pathErr); at != "" && made > since {
+			add(area, at)
+		}
+	}
+	err = cmp.Or(err, mountsErr, history.EachS3Root(v, func(r history.S3Root) error {
+		at, err := v.Walk(dfs.RootIno, r.Path)
+		if err == nil && r.Made > since && (r.HasPolicy || r.Cred != nil && r.Cred.UID != at.UID && at.Ino != dfs.RootIno) {
+			add(at.Ino, path.Clean("/"+r.Path))
+		}
+		return meta.FailureOf(err)
+	}))
+	slices.Sort(out.Newer)
+	return err
 }
 
 // refuseTenants fails for a promotion to an earlier round, in which a granted path may have been another tenant's.

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
-	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,12 +22,8 @@ import (
 	"dfs/proto/metapb"
 )
 
-// What an access key may be. A signature names the id between commas and slashes.
-var (
-	idForm     = regexp.MustCompile(`^[\w.@+-]{3,128}$`)
-	nameForm   = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+-]{0,63}$`)
-	secretForm = regexp.MustCompile(`^[ -~]{8,128}$`)
-)
+// nameForm leaves the length out: a counted repeat of these classes would add milliseconds to the start of each program.
+var nameForm = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+-]*$`)
 
 // secretOf returns the secret of a stored key; empty if another authority has sealed it. The authority may be nil.
 func secretOf(k *metapb.AccessKey, a *auth.Authority) string {
@@ -52,13 +48,11 @@ func seal(k *metapb.AccessKey, secret string, authorities ...*auth.Authority) (e
 }
 
 func checkKey(k *metapb.AccessKey) error {
-	switch {
-	case !nameForm.MatchString(k.Name):
+	switch err := object.CheckAccessKey(k.Id, k.Secret); {
+	case !nameForm.MatchString(k.Name) || utf8.RuneCountInString(k.Name) > 64:
 		return status.Error(codes.InvalidArgument, "the name of a key has 1 to 64 letters, digits and _.@+-")
-	case !idForm.MatchString(k.Id) || strings.HasPrefix(k.Id, "ASIA"):
-		return status.Error(codes.InvalidArgument, "the id of a key has 3 to 128 letters, digits and _.@+-, and does not begin with ASIA, as temporary ones do")
-	case !secretForm.MatchString(k.Secret):
-		return status.Error(codes.InvalidArgument, "a secret has 8 to 128 printable characters of ASCII")
+	case err != nil:
+		return status.Error(codes.InvalidArgument, err.Error())
 	case k.Actor.GetCred() == nil:
 		return status.Error(codes.InvalidArgument, "a key needs a user")
 	}

@@ -3,6 +3,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
@@ -231,7 +233,7 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		return &meta.Fill{Ino: ino, Extents: rpc.ExtentsFromProto(c.Extents)}, nil, nil
 	case c.Kind == metapb.ObjectChange_SPLICE:
 		op := &meta.Splice{Range: meta.CopyRange{From: dfs.Ino(r.GetFrom()), FromOff: r.GetFromOff(), To: ino, ToOff: r.GetToOff(), Len: min(r.GetLen(), dfs.FileMax)}, Written: c.Written}
-		return op, nil, v.Shorten(&op.Range)
+		return op, nil, cmp.Or(v.Shorten(&op.Range), b.checkNoneGone(v, &op.Range))
 	case len(c.Key) == 0 || len(c.Key) > object.UploadKeyMax:
 		return nil, nil, dfs.EINVAL
 	}
@@ -268,13 +270,17 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		return &meta.Amend{Spot: w.Spot, Pick: pick, Lock: lockOf(c.Lock), SetsRetention: c.SetsRetention, SetsHold: c.SetsHold}, k.Seen, err
 	case c.Kind != metapb.ObjectChange_UNPUBLISH:
 		err = dfs.EOPNOTSUPP
+	case k.Rule() == nil && w.Dir.S3.Versions.Bucket != 0 && object.VersionID(c.Version) > object.NullVersion:
+		err = object.Nested
 	case k.Rule() == nil && (w.Deep() || object.VersionID(c.Version) > object.NullVersion):
 		err = dfs.ENOENT
 	default:
 		stays := cmp.Or(w.Deepest(path.Join(b.root, scope.Path), b.staying), k.Folder)
 		op := &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}
 		if k.Rule() != nil && c.Version != 0 {
-			op.Pick, op.Next, err = b.pick(k, &w, c)
+			if op.Pick, op.Next, err = b.pick(k, &w, c); errors.Is(err, dfs.ENOENT) {
+				err = k.Missed(&w, op.Pick.Version)
+			}
 			op.Umask = c.Scope.GetActor().GetUmask()
 		} else if k.Rule() != nil && b.term.Full() {
 			if in, failure := k.Object(&w.Way); in == nil { // the marker would only add rows
@@ -286,15 +292,33 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 	return nil, k.Seen, err
 }
 
+// checkNoneGone keeps a copy or a completion from replacing an object by lost bytes. The gateway then copies by reading, which
+// fails only if the loss has hit these very bytes.
+func (b *batch) checkNoneGone(v meta.View, r *meta.CopyRange) error {
+	gone := b.term.Gone()
+	if gone == nil {
+		return nil
+	}
+	source, in, err := v.Behind(r.From)
+	if err != nil {
+		return meta.FailureOf(err) // the command has the verdict
+	}
+	list, _, err := source.ExtentsIn(in, r.FromOff, min(r.FromOff, dfs.FileMax)+r.Len, meta.StepMax)
+	if slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }) {
+		return object.Foreign
+	}
+	return err
+}
+
 // rightsOf returns what bounds the permissions of a new object. Masters of older levels know only the umask.
-func (b *batch) rightsOf(c *metapb.ObjectChange) (_ meta.OldRights, umask uint32) {
-	old := meta.OldRights{Mode: c.Rights.GetMode(), GID: c.Rights.GetGid(), ACL: c.Rights.GetAcl(), Closed: c.Rights.GetClosed(), Restores: c.Rights.GetRestores(), UID: c.Rights.GetUid()}
+func (b *batch) rightsOf(c *metapb.ObjectChange) (_ access.OldRights, umask uint32) {
+	old := access.OldRights{Mode: c.Rights.GetMode(), GID: c.Rights.GetGid(), ACL: c.Rights.GetAcl(), Closed: c.Rights.GetClosed(), Restores: c.Rights.GetRestores(), UID: c.Rights.GetUid(), Version: c.Rights.GetVersion()}
 	if umask = c.Scope.GetActor().GetUmask(); b.group.Node().Level() >= meta.TrustLevel {
 		return old, umask
 	} else if old.Restricts() {
 		umask |= 0o077
 	}
-	return meta.OldRights{}, umask
+	return access.OldRights{}, umask
 }
 
 // reserve finds room for commands in the quotas. With patient, mounts return their grants for that.

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"unicode/utf8"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
@@ -34,7 +36,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		return nil, err
 	}
 	var o keys.Object
-	var old meta.OldRights
+	var old access.OldRights
 	out, extents, condition := &metapb.FindObjectReply{}, 0, conditionOf(req.Condition)
 	if req.Extents {
 		extents = foundExtents
@@ -57,10 +59,13 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		}
 		return err
 	}
-	err = l.settled(ctx, func() (*keys.Bucket, error) {
+	lost, err := l.settled(ctx, scope, func() (*keys.Bucket, error) {
 		err := l.inBucket(ctx, l.group.Read, scope, find)
 		return shown, err
 	})
+	if lost != nil {
+		return nil, rpc.Unavailable("mounts replace the file faster than the leader fixes its id")
+	}
 	out.Version, out.Old, out.Marker = uint64(o.Version), o.Old, o.Version != 0 && errors.Is(err, dfs.ENOENT)
 	if o.Lock != (object.Lock{}) {
 		out.Lock = &metapb.ObjectLock{Mode: uint32(o.Lock.Mode), Until: o.Lock.Until, Hold: o.Lock.Hold, HoldOff: o.Lock.HoldOff}
@@ -70,10 +75,11 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 	}
 	if out.Layout, out.Area = uint32(o.Attr.Layout), uint64(o.Attr.Area); !req.Place {
 		out.Attr, out.Etag, out.Checksum, out.Closed = rpc.AttrToProto(&o.Attr), o.Digest.ETag, o.Digest.Checksum, o.Closed
+		out.MovedAt = o.MovedAt
 		out.Extents, out.More, out.Xattrs = rpc.ExtentsToProto(o.Extents), o.More, rpc.XattrsToProto(o.Xattrs)
 	}
 	if old.Mode != 0 {
-		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed, Restores: old.Restores, Uid: old.UID}
+		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed, Restores: old.Restores, Uid: old.UID, Version: old.Version}
 	}
 	return out, nil
 }
@@ -126,7 +132,7 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if err != nil {
 		return nil, err
 	}
-	q := keys.Query{Prefix: string(req.Prefix), Delimiter: string(req.Delimiter), After: string(req.After), Limit: int(min(req.Limit, object.PageMax))}
+	q := keys.Query{Prefix: string(req.Prefix), Delimiter: string(req.Delimiter), After: string(req.After), Limit: int(min(req.Limit, object.PageMax)), Sorted: &l.sorted}
 	if !utf8.Valid(req.Delimiter) || max(len(q.Prefix), len(q.Delimiter), len(q.After)) > dfs.PathMax {
 		return &metapb.ListKeysReply{Errno: uint32(dfs.EINVAL)}, nil
 	}
@@ -136,7 +142,7 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	}
 	var page keys.Page
 	out := &metapb.ListKeysReply{}
-	err = l.settled(ctx, func() (k *keys.Bucket, err error) {
+	lost, err := l.settled(ctx, scope, func() (k *keys.Bucket, err error) {
 		if page, k, err = l.list(ctx, scope, q, lister); k != nil {
 			out.Bucket = uint64(k.Folder)
 		}
@@ -148,6 +154,8 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err
 	}
+	// These files have come or gone during the request.
+	page.Keys = slices.DeleteFunc(page.Keys, func(x keys.Listed) bool { return !x.Old && slices.Contains(lost, x.Key) })
 	all := make([]metapb.ListedKey, len(page.Keys))
 	for i := range page.Keys {
 		if k := &page.Keys[i]; k.Ino == 0 || k.ETag != "" { // else an admin has purged it from the snapshot

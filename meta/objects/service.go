@@ -46,6 +46,7 @@ type Leader struct {
 	group    *group.Group
 	cfg      Config
 	roots    roots
+	sorted   keys.Sorted
 	marking  singleflight.Group // by the folder of a bucket
 	moves    wait.Kick          // a request has met a folder that has moved
 	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch

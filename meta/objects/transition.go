@@ -3,6 +3,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"dfs"
 	"dfs/meta"
@@ -14,6 +15,7 @@ import (
 )
 
 // Transition hands objects to the leader's aging. A file with a second name stays, because the rule may not concern that one.
+// EACCES says that the user cannot read some of the objects. The others move all the same.
 func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest) (*metapb.TransitionReply, error) {
 	l, err := s.serving(ctx)
 	if err != nil {
@@ -28,17 +30,20 @@ func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest)
 		return &metapb.TransitionReply{Errno: uint32(dfs.EINVAL)}, nil
 	}
 	var files []dfs.Attr
+	var closed error
 	err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) error {
 		if session, _, err := k.V.Session(dfs.SessionID(req.Session)); err != nil || session.Restrict&dfs.ReadOnly != 0 {
 			return duty.OrErrno(err, dfs.EROFS)
 		}
-		files = nil
+		files, closed = nil, nil
 		for _, x := range req.Keys {
 			o, err := k.Find(x.Key[:min(len(x.Key), object.KeyMax)], object.VersionID(x.Version), 0)
 			if a := o.Attr; err == nil && a.IsFile() && a.Nlink <= 1 && uint64(a.Ino) == x.Ino && a.Written == x.Written {
 				if k.MayAge(x.Key, &a, layout) {
 					files = append(files, a)
 				}
+			} else if errors.Is(err, dfs.EACCES) {
+				closed = err
 			} else if meta.FailureOf(err) != nil {
 				return err
 			}
@@ -48,7 +53,7 @@ func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest)
 	for i := 0; i < len(files) && err == nil; i++ {
 		l.cfg.Age(&files[i], layout)
 	}
-	errno, err := duty.Verdict(err)
+	errno, err := duty.Verdict(cmp.Or(err, closed))
 	return &metapb.TransitionReply{Errno: errno}, err
 }
 

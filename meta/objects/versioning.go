@@ -59,13 +59,14 @@ func (l *Leader) setVersioning(ctx context.Context, req *metapb.SetVersioningReq
 	if err != nil || rpc.Identity(ctx).Restrict&dfs.ReadOnly != 0 || scope.Snapshot != "" || scope.Uploads {
 		return duty.OrErrno(err, dfs.EROFS)
 	}
-	p, marked := req.Versioning, false
+	var rule *row.VersionRule
+	p := req.Versioning
 	op := &meta.PutVersioning{Versioning: object.Versioning{
 		Status: object.Status(p.GetStatus()), Locks: p.GetLocks(), Mode: object.Mode(p.GetMode()), Days: uint16(p.GetDays()), Years: uint16(p.GetYears()),
 	}}
 	err = l.inBucket(ctx, l.group.Read, scope, func(k *keys.Bucket) error {
 		top, err := k.V.ExistingInode(k.Folder)
-		if op.Bucket, marked = k.Folder, k.Rule() != nil; err == nil && !meta.Owns(top, &scope.Cred) {
+		if op.Bucket, rule = k.Folder, k.Rule(); err == nil && !meta.Owns(top, &scope.Cred) {
 			return dfs.EACCES
 		}
 		return err
@@ -73,7 +74,10 @@ func (l *Leader) setVersioning(ctx context.Context, req *metapb.SetVersioningReq
 	switch {
 	case err != nil:
 		return err
-	case marked:
+	case rule != nil:
+		if op.Status != 0 && op.Status != rule.Status { // else a mount would merge the writes from before and after
+			l.term.FlushBriefly(ctx)
+		}
 		return l.putVersioning(ctx, op)
 	case op.Status == 0 || !l.isNewest():
 		return object.NoLocks

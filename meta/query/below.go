@@ -19,8 +19,8 @@ type member struct {
 	lifetime
 }
 
-// ExtentsBelow calls fn for the extents of a file, or of a folder tree with its trash and snapshots. It returns the number of
-// files and folders outside of those two.
+// ExtentsBelow calls fn for the extents of a file, or of a folder tree with its trash, snapshots and old versions.
+// It returns the number of files and folders outside of those.
 func ExtentsBelow(v meta.View, top dfs.Ino, fn func(dfs.Extent) error) (count uint64, err error) {
 	err = eachBelow(v, top, func(m member) error {
 		if m.listed {
@@ -82,7 +82,7 @@ func topMember(v meta.View, top dfs.Ino) (member, error) {
 	return m, nil
 }
 
-// eachBelow is Tree with the trash and the snapshots of each folder. It walks all snapshots at once, because they share most rows.
+// eachBelow is Tree with the trash, the snapshots and the old versions of each folder. It walks all snapshots at once, because they share most rows.
 func eachBelow(v meta.View, top dfs.Ino, fn func(member) error) error {
 	first, err := topMember(v, top)
 	if err != nil {
@@ -107,7 +107,15 @@ func eachBelow(v meta.View, top dfs.Ino, fn func(member) error) error {
 			err = at.eachTrashed(v, visit)
 		}
 	}
-	return err
+	if err != nil || !first.dir || !first.listed {
+		return err
+	}
+	return eachVersionBelow(v, top, func(_ string, o *row.OldVersion) (bool, error) {
+		if o.Ino == 0 {
+			return true, nil
+		}
+		return true, fn(member{ino: o.Ino, lifetime: onlyNow})
+	})
 }
 
 func (m member) eachEntry(v meta.View, fn func(member) error) error {

@@ -326,6 +326,11 @@ func (c *checker) readInodes() {
 			ino: ino, parent: in.Parent, body: in.Body, size: in.Size, has: in.Alloc,
 			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.Trashed != 0 || in.IsOldVersion(),
 		})
+		if m := &in.S3.Versions; m.Hollow || m.Hollows > 0 {
+			if err := c.checkHollow(in); err != nil {
+				return err
+			}
+		}
 		if in.S3.Ordered != 0 {
 			return c.checkOrder(in)
 		}

@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 )
 
@@ -74,7 +75,8 @@ func (c *checker) checkOrder(dir *row.Inode) error {
 	return c.v.Rows.Scan(row.Key1(row.KindDentry, ino), row.Key2(row.KindDentry, ino, dir.S3.Ordered), func(_, b []byte) (bool, error) {
 		entries, _ := row.DecodeDentries(b) // readDentries reports it
 		for _, e := range entries {
-			if x, ok, _ := meta.ChildOf(e, c.v.InodeRow); ok {
+			hollow, _ := versions.IsHollow(c.v.Rows, dir, e)
+			if x, ok, _ := row.ChildOf(e, c.v.InodeRow); ok && !hollow {
 				if stored, err := c.v.Rows.Get(x.Key(dir.Ino)); err != nil || !bytes.Equal(stored, row.EncodeNumber(nil, uint64(e.Ino))) {
 					c.ino(dir.Ino, "lacks %q in its order index", e.Name)
 					return false, err
@@ -83,6 +85,26 @@ func (c *checker) checkOrder(dir *row.Inode) error {
 		}
 		return true, nil
 	})
+}
+
+// checkHollow looks for marks that would hide keys from listings.
+func (c *checker) checkHollow(dir *row.Inode) error {
+	m, ino, found := &dir.S3.Versions, uint64(dir.Ino), uint64(0)
+	err := c.v.Rows.Scan(row.Key1(row.KindDentry, ino), row.After(row.KindDentry, ino), func(_, b []byte) (bool, error) {
+		entries, _ := row.DecodeDentries(b) // readDentries reports it
+		for _, e := range entries {
+			if hollow, _ := versions.IsHollow(c.v.Rows, dir, e); hollow {
+				found++
+			}
+		}
+		return true, nil
+	})
+	if err == nil && found != m.Hollows {
+		c.ino(dir.Ino, "counts %d folders without S3 keys, and has %d", m.Hollows, found)
+	} else if m.Hollow && !versions.LacksKeys(dir) {
+		c.ino(dir.Ino, "is marked as a folder without S3 keys, and has some")
+	}
+	return err
 }
 
 // readOrder looks for the name of each row of the order indexes.

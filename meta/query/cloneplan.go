@@ -16,7 +16,6 @@ type ClonePlan struct {
 	Growth  map[meta.QuotaID]dfs.Use
 	Names   uint64 // below the top
 	Foreign bool   // see TreeJob
-	IsArea  bool   // the source is a whole area
 }
 
 // PlanClone reads the source of a job in a snapshot, until stop fails. It refuses a tree of which the user may not copy all.
@@ -79,7 +78,7 @@ func PlanClone(v meta.View, job meta.TreeJob, snapshot uint64, stop func() error
 		shares, failure := mayShare(v, j, area)
 		plan.Foreign, err = plan.Foreign || !shares, cmp.Or(err, failure)
 	}
-	plan.Growth, plan.IsArea = sums, top.Area == top.Ino
+	plan.Growth = sums
 	return plan, err
 }
 
@@ -136,4 +135,24 @@ func ForeignExtents(v meta.View, j *meta.TreeJob, from dfs.FileExtent, limit int
 		all = all[n:]
 	}
 	return list, next, err
+}
+
+// HomeOfJob returns the folder in which the tree of a job can get a name. That is the job's folder, unless it is gone or in
+// another area by now. Then it is the top of the tree's area, or the root.
+func HomeOfJob(v meta.View, j *meta.TreeJob) (dfs.Ino, error) {
+	top, err := v.InodeRow(j.Top)
+	if err != nil || top == nil {
+		return j.Folder, err
+	}
+	area, err := v.Outer(top)
+	if err != nil {
+		return 0, err
+	}
+	for _, ino := range [...]dfs.Ino{j.Folder, area} {
+		dir, err := v.InodeRow(ino)
+		if err != nil || dir != nil && dir.Nlink > 0 && dir.Area == area {
+			return ino, err
+		}
+	}
+	return dfs.RootIno, nil
 }

@@ -2,6 +2,7 @@ package query
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"path"
@@ -10,6 +11,8 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
+	"dfs/object"
 )
 
 // lifetime says which snapshots have a row: those with a number in (born, last].
@@ -173,6 +176,9 @@ func (n *fileNamer) paths(ino dfs.Ino, times []lifetime) (paths []string, err er
 		if p, err := n.inTrash(ino); err != nil || p != "" {
 			return []string{p}, err
 		}
+		if p, err := VersionPath(n.v, ino, n.today); err != nil || p != "" {
+			return []string{p}, err
+		}
 	}
 	for _, s := range slices.Backward(n.snapshots) {
 		if !during(s.Number) {
@@ -233,4 +239,42 @@ func (n *fileNamer) inTrash(ino dfs.Ino) (below string, _ error) {
 		}
 	}
 	return "", nil
+}
+
+// VersionPath names an old version of an object by the path of its key and its id; empty if the inode is none. folders is for DirPath.
+func VersionPath(v meta.View, ino dfs.Ino, folders map[dfs.Ino]string) (string, error) {
+	in, err := v.InodeRow(ino)
+	if in == nil || !in.IsOldVersion() {
+		return "", err
+	}
+	marks := &in.S3.Versions
+	top, err := v.InodeRow(marks.Bucket)
+	if top == nil || top.S3.Versions.Rule == nil {
+		return "", err
+	}
+	folder, err := v.DirPath(marks.Bucket, folders)
+	return fmt.Sprintf("%s%s (version %s)", folder, object.Path(marks.Key), versions.IDOf(top.S3.Versions.Rule, in)), err
+}
+
+// ErrGone says that a tree has bytes in chunks that are lost.
+var ErrGone = fmt.Errorf("some of its data is lost, and 'dfs check --lost' names the files: %w", dfs.EIO)
+
+// CheckNoneGone fails with ErrGone if a file or tree in a snapshot has bytes in a chunk for which gone holds. That may be nil.
+func CheckNoneGone(v meta.View, top dfs.Ino, snapshot uint64, gone func(dfs.ChunkID) bool) error {
+	if gone == nil {
+		return nil
+	}
+	s, err := v.Snapshot(snapshot)
+	if err == nil {
+		_, err = ExtentsBelow(v, top.Real().In(s.Slot()), func(e dfs.Extent) error {
+			if gone(e.Chunk) {
+				return ErrGone
+			}
+			return nil
+		})
+	}
+	if errors.Is(err, ErrGone) {
+		return err
+	}
+	return meta.FailureOf(err) // the caller meets any other verdict itself
 }

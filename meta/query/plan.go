@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/row"
 	"dfs/object"
@@ -24,6 +23,7 @@ type Plan struct {
 	Purged int                      // files of the snapshot that a purge has taken
 	Usurps []Usurper
 	Reader string // who could not reach the target then, and can today; see access.NewReader
+	Holder string // the same for a folder within the target, with the reason
 	Only   string // a file that the restore would remove for its old name, which is purged
 }
 
@@ -55,6 +55,7 @@ type planner struct {
 	missed    uint64
 	brings    bool
 	usurps    []Usurper
+	holder    string
 	level     uint32
 	purged    map[dfs.Ino]bool   // the files that old names have lost
 	removed   map[dfs.Ino]string // the files of today that go
@@ -124,7 +125,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Purged: len(p.purged), Usurps: p.usurps}
+	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Brings: p.brings, Purged: len(p.purged), Usurps: p.usurps, Holder: p.holder}
 	if err == nil && len(p.purged) > 0 {
 		plan.Only, err = p.onlyCopy()
 	}
@@ -471,53 +472,15 @@ func (p *planner) noteOther(old, now *dfs.Attr, name string) error {
 	return cmp.Or(wasErr, err, areaErr)
 }
 
-// newReader compares the folders above a target, then and after the restore. Those that are missing come back as they were.
-func (p *planner) newReader(at meta.Target, old *dfs.Attr) (string, error) {
-	if at.Below == "" && !old.IsDir() {
-		at = meta.Target{Folder: dfs.RootIno, Top: "/", Below: at.Top[1:]}
-	}
-	parent := at.Prefix(max(len(at.Names())-1, 0))
-	deepest, n, err := p.now.Deepest(parent)
-	if err == nil && !deepest.IsDir() {
-		deepest, n, err = p.now.Deepest(parent.Prefix(n - 1))
-	}
-	now, nowErr := gatesTo(p.now, deepest.Ino)
-	then, thenErr := gatesTo(p.then, old.Ino)
-	if err = cmp.Or(err, nowErr, thenErr); err != nil {
-		return "", err
-	}
-	target, then := then[len(then)-1], then[:len(then)-1]
-	if at.Below == "" {
-		now = now[:len(now)-1]
-	} else if !old.IsDir() {
-		folder, failure := p.now.Then(p.then.SnapshotNumber, parent)
-		then, err = gatesTo(p.then, folder.Ino)
-		err = cmp.Or(failure, err)
-	}
-	missing := min(len(parent.Names())-n, len(then))
-	return access.NewReader(then, append(now, then[len(then)-missing:]...), target), err
-}
-
-// gatesTo lists the permissions from the root to a folder. Of a file, which knows no folder, it has only its own.
-func gatesTo(v meta.View, ino dfs.Ino) (list []access.Gate, err error) {
-	in, err := v.ExistingInode(ino)
-	if err != nil {
-		return nil, err
-	}
-	way, err := meta.Version{Inode: in, Rows: v}.Ancestors(dfs.RootIno, v.Framed)
-	for _, f := range append(way, meta.Version{Inode: in, Rows: v}) {
-		acl, failure := f.Rows.ACLBytes(f.Inode, dfs.XattrAccessACL)
-		list, err = append(list, access.Gate{Attr: f.Attr, ACL: slices.Clone(acl)}), cmp.Or(err, failure)
-	}
-	return list, err
-}
-
 // lacks notes what another folder had at a path. The restore fills today's folder.
 func (p *planner) lacks(old, now *dfs.Attr, name string) error {
 	if old.Ino == now.Ino && now.Area != now.Ino {
 		return nil
 	}
 	if err := p.noteOther(old, now, name); err != nil || old.Ino == now.Ino {
+		return err
+	}
+	if err := p.noteHolder(old, now, name); err != nil {
 		return err
 	}
 	if old.Area == old.Ino && now.Area != now.Ino {

@@ -25,23 +25,13 @@ func Unnumbered(v meta.View, folder dfs.Ino, limit int) (list []meta.Entrance, e
 	return list, err
 }
 
-// EachPacked calls fn for the extents of an area's files that may share their record with other files, until fn fails.
-func EachPacked(v meta.View, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
+// EachFileOfArea calls fn for each name of a file in an area, until fn fails.
+func EachFileOfArea(v meta.View, folder dfs.Ino, fn func(*row.Inode) error) error {
 	return walkArea(v, folder, func(_ dfs.Ino, _ string, in *row.Inode) (bool, error) {
 		if !in.IsFile() || in.Area != folder {
 			return true, nil
 		}
-		return true, EachPackedOf(v, in.Ino, folder, fn)
-	})
-}
-
-// EachPackedOf is EachPacked for one file of the area.
-func EachPackedOf(v meta.View, file, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
-	return v.EachExtentOf(file, func(e dfs.Extent) error {
-		if e.Start == 0 && e.Len == e.RecordLen {
-			return nil
-		}
-		return fn(dfs.FileExtent{Ino: file, Extent: e, Area: folder})
+		return true, fn(in)
 	})
 }
 
@@ -101,4 +91,20 @@ func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in 
 		}
 	}
 	return nil
+}
+
+// AreaPath is meta.View.Path for an area. It reads the other names of the folders above only if the area has moved since its last snapshot,
+// and likely lacks a name of its path.
+func AreaPath(v meta.View, area dfs.Ino, likely ...string) (string, error) {
+	_, b, err := v.Rows.Last(row.AreaKey(row.TableSnapshot, uint64(area)), row.AreaKey(row.TableSnapshot, uint64(area)+1))
+	if err == nil && b != nil {
+		s, err := row.DecodeSnapshot(b)
+		if a, walkErr := v.Walk(dfs.RootIno, s.Path); err != nil || walkErr == nil && a.Ino == area {
+			return s.Path, err
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	return v.Path(area, likely...)
 }

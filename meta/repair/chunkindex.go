@@ -230,7 +230,7 @@ func (x *chunkIndex) readAll(ctx context.Context, m *dfs.ClusterMap) error {
 }
 
 // follow takes over what has changed.
-func (x *chunkIndex) follow(ctx context.Context, m *dfs.ClusterMap, changes meta.Changes) error {
+func (x *chunkIndex) follow(ctx context.Context, m *dfs.ClusterMap, changes replica.Changes) error {
 	x.mu.Lock()
 	old := x.m
 	// The present fragments of a group depend on when its home changed, so read the group's records again.

@@ -161,6 +161,23 @@ func (x *chunkIndex) nextLost(server dfs.NodeID, most int) []dfs.ChunkID {
 	return x.ofRanks(server, lostRank, ranksMax, most)
 }
 
+// Gone returns a test for the chunks that cannot be read although all their servers are up; nil if no chunk is unreadable.
+// A copy that shares bytes reads none, so it has to ask.
+func (kp *Keeper) Gone() func(dfs.ChunkID) bool {
+	x := kp.chunks
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(x.lost) == 0 {
+		return nil
+	}
+	return func(id dfs.ChunkID) bool {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		l := x.missing[id]
+		return l.counts && l.spare < 0 && l.waiting == 0
+	}
+}
+
 // lostGroups returns the number of unreadable chunks, by group.
 func (x *chunkIndex) lostGroups() map[dfs.PG]int {
 	x.mu.Lock()

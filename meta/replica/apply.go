@@ -84,7 +84,7 @@ func (n *Node) applyMore(job applyJob) (entries applyJob, install *applyJob) {
 func (n *Node) applyEntries(job applyJob) error {
 	p := *n.storage.position.Load()
 	batch := n.store.Batch()
-	var changes meta.Changes
+	var changes Changes
 	table := changes.Watch(batch)
 	var ready []answered
 	commit := func() error {
@@ -272,7 +272,7 @@ func (n *Node) installRows(snapshot *raftpb.Snapshot) error {
 	}
 	n.memo = meta.Memo{}
 	n.storage.position.Store(&p)
-	n.notify(&meta.Changes{}, true)
+	n.notify(&Changes{}, true)
 	n.applied.set(p.Index)
 	n.logger.Info("installed a snapshot", "index", p.Index)
 	return nil

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/logpb"
@@ -71,7 +72,7 @@ func objectFromProto(p *logpb.Command) meta.Op {
 			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Ino: dfs.Ino(o.Ino), Drafted: o.Drafted, Layout: dfs.Layout(o.Layout), Area: dfs.Ino(o.Area),
 			Extents: slice(o.Extents, extentFromProto), Umask: o.Umask, Digest: object.Digest{ETag: string(o.Etag), Checksum: string(o.Checksum)}, Keeps: o.Keeps,
 			Lock: objectLockFromProto(o.Lock), Parts: slice(o.Parts, entranceFromProto),
-			Rights: meta.OldRights{Mode: o.Rights.GetMode(), GID: o.Rights.GetGid(), ACL: o.Rights.GetAcl(), Closed: o.Rights.GetClosed(), Restores: o.Rights.GetRestores(), UID: o.Rights.GetUid()},
+			Rights: access.OldRights{Mode: o.Rights.GetMode(), GID: o.Rights.GetGid(), ACL: o.Rights.GetAcl(), Closed: o.Rights.GetClosed(), Restores: o.Rights.GetRestores(), UID: o.Rights.GetUid(), Version: o.Rights.GetVersion()},
 			Xattrs: slice(o.Xattrs, func(x *logpb.Publish_Xattr) object.Xattr {
 				return object.Xattr{Name: string(x.Name), Value: string(x.Value)}
 			}),
@@ -149,9 +150,9 @@ func entranceFromProto(e *logpb.Entrance) meta.Entrance {
 	return meta.Entrance{Folder: dfs.Ino(e.Folder), Name: string(e.Name), Ino: dfs.Ino(e.Ino)}
 }
 
-func oldRightsToProto(r meta.OldRights) *logpb.Publish_OldRights {
+func oldRightsToProto(r access.OldRights) *logpb.Publish_OldRights {
 	if r.Mode|r.GID|r.Closed == 0 && len(r.ACL) == 0 {
 		return nil
 	}
-	return &logpb.Publish_OldRights{Mode: r.Mode, Gid: r.GID, Acl: r.ACL, Closed: r.Closed, Restores: r.Restores, Uid: r.UID}
+	return &logpb.Publish_OldRights{Mode: r.Mode, Gid: r.GID, Acl: r.ACL, Closed: r.Closed, Restores: r.Restores, Uid: r.UID, Version: r.Version}
 }

@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"dfs"
-	"dfs/meta"
 	"dfs/meta/store"
 )
 
@@ -45,7 +44,7 @@ func (f *Follower) Close() {
 // Take returns what has changed since the last call, each thing once. That is at least everything that the caller
 // has seen in the rows. all says that everything may have changed: the rows came from a snapshot, or there were too
 // many changes.
-func (f *Follower) Take() (c meta.Changes, all bool) {
+func (f *Follower) Take() (c Changes, all bool) {
 	f.n.followMu.Lock()
 	defer f.n.followMu.Unlock()
 	f.mu.Lock()
@@ -63,7 +62,7 @@ func (f *Follower) Take() (c meta.Changes, all bool) {
 
 // commit makes rows visible, and hands their changes to the followers. No Take comes in between, so a caller that
 // has read the rows gets their changes too.
-func (n *Node) commit(b *store.Batch, p store.Position, c *meta.Changes) error {
+func (n *Node) commit(b *store.Batch, p store.Position, c *Changes) error {
 	if c.Empty() {
 		return n.store.Commit(b, p)
 	}
@@ -76,20 +75,20 @@ func (n *Node) commit(b *store.Batch, p store.Position, c *meta.Changes) error {
 	return nil
 }
 
-func (n *Node) notify(c *meta.Changes, all bool) {
+func (n *Node) notify(c *Changes, all bool) {
 	n.followMu.Lock()
 	defer n.followMu.Unlock()
 	n.notifyLocked(c, all)
 }
 
 // +checklocks:n.followMu
-func (n *Node) notifyLocked(c *meta.Changes, all bool) {
+func (n *Node) notifyLocked(c *Changes, all bool) {
 	for f := range n.followers {
 		f.add(c, all)
 	}
 }
 
-func (f *Follower) add(c *meta.Changes, all bool) {
+func (f *Follower) add(c *Changes, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.moved = f.moved || c.Map

@@ -76,7 +76,7 @@ func (r *round) moveShared(ctx context.Context) error {
 				in, _ := v.InodeRow(f.ino) // after a failure its bytes stay
 				return in == nil || in.Written != f.written
 			})
-			rows, done, err = usersOf(ctx, v, len(chunks), func(r record) (int, bool) { return slices.BinarySearch(chunks, r.chunk) })
+			rows, done, err = repair.UsersOf(ctx, v.EachExtentRow, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
 			return err
 		})
 		if err != nil {

@@ -24,7 +24,7 @@ func (c *conversion) convertShared(ctx context.Context) error {
 		var rows []meta.ExtentRow
 		done := 0
 		err = node.Frozen(func(v meta.View) (err error) {
-			rows, done, err = usersOf(ctx, v, len(chunks), func(r record) (int, bool) { return slices.BinarySearch(chunks, r.chunk) })
+			rows, done, err = repair.UsersOf(ctx, v.EachExtentRow, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
 			if err == nil && !outside && sharesOutside(rows, files) {
 				outside, err = true, addOutside(ctx, v, chunks, files)
 			}
@@ -101,7 +101,7 @@ func addSharer(v meta.View, m member, files map[dfs.Ino]sharer) error {
 
 // sharingFiles lists the files that have bytes to convert in shared chunks, by their bodies, and those chunks in order.
 func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer, chunks []dfs.ChunkID, err error) {
-	files, known := map[dfs.Ino]sharer{}, sharedChunks{}
+	files, known := map[dfs.Ino]sharer{}, repair.SharedChunks{}
 	err = c.jobs.group.Node().Frozen(func(v meta.View) error {
 		found, err := c.misplaced(ctx, v)
 		for i := 0; i < len(found) && err == nil; i++ {
@@ -114,7 +114,7 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer
 				if e.Chunk.Layout() == m.layout || slices.Contains(aged, e.Chunk.Layout()) {
 					return nil
 				}
-				shared, err := known.has(v, e.Chunk)
+				shared, err := known.Has(v, e.Chunk)
 				shares = shares || shared
 				return err
 			})

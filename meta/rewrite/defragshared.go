@@ -87,7 +87,7 @@ func (d *Defrag) rewriteShared() error {
 
 func (d *Defrag) findUsers() (windows []sharedWindow, pieces []repair.Piece, err error) {
 	err = d.term.Group().Node().Frozen(func(v meta.View) error {
-		ranks, extents := map[record]int{}, 0
+		ranks, extents := map[repair.Record]int{}, 0
 		// The source of clones goes first. A written clone would leave out the pieces that it has overwritten.
 		byAge := func(a, b window) int { return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.number, b.number)) }
 		for _, at := range slices.SortedFunc(maps.Keys(d.sharing.waiting), byAge) {
@@ -100,19 +100,19 @@ func (d *Defrag) findUsers() (windows []sharedWindow, pieces []repair.Piece, err
 				continue
 			}
 			for _, e := range slices.Concat(w.runs...) {
-				if _, has := ranks[recordOf(e.Extent)]; !has {
-					ranks[recordOf(e.Extent)] = len(windows)
+				if _, has := ranks[repair.RecordOf(e.Extent)]; !has {
+					ranks[repair.RecordOf(e.Extent)] = len(windows)
 				}
 				extents++
 			}
-			if windows = append(windows, w); extents >= usersMax {
+			if windows = append(windows, w); extents >= repair.UsersMax {
 				break
 			}
 		}
 		if len(windows) == 0 {
 			return nil
 		}
-		rows, done, err := usersOf(d.term.Context(), v, len(windows), func(r record) (int, bool) { rank, is := ranks[r]; return rank, is })
+		rows, done, err := repair.UsersOf(d.term.Context(), v.EachExtentRow, len(windows), func(r repair.Record) (int, bool) { rank, is := ranks[r]; return rank, is })
 		windows, pieces = windows[:done], repair.PiecesOf(rows)
 		return err
 	})
@@ -184,7 +184,7 @@ func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[
 // Two clones must not undo each other's moves. So it counts only what all users gain: the records between which the pieces
 // of the very same users are divided, and the neighbours that join in every file.
 func movePays(pieces []repair.Piece) bool {
-	groups, bytes, fetches, extents := map[string]map[record]bool{}, 0, 0, 0
+	groups, bytes, fetches, extents := map[string]map[repair.Record]bool{}, 0, 0, 0
 	for i, p := range pieces {
 		if i > 0 && moveJoins(pieces[i-1], p) {
 			extents++
@@ -196,9 +196,9 @@ func movePays(pieces []repair.Piece) bool {
 		slices.Sort(bodies)
 		users := fmt.Sprint(slices.Compact(bodies))
 		if groups[users] == nil {
-			groups[users] = map[record]bool{}
+			groups[users] = map[repair.Record]bool{}
 		}
-		groups[users][recordOf(p.Extent)], bytes = true, bytes+int(p.Len)
+		groups[users][repair.RecordOf(p.Extent)], bytes = true, bytes+int(p.Len)
 	}
 	for _, records := range groups {
 		fetches += len(records) - 1
@@ -209,7 +209,7 @@ func movePays(pieces []repair.Piece) bool {
 
 // moveJoins reports whether two pieces are stored apart, although b follows a in every file that has one of them.
 func moveJoins(a, b repair.Piece) bool {
-	if recordOf(a.Extent) == recordOf(b.Extent) && a.Start+a.Len == b.Start || a.Chunk.Layout() != b.Chunk.Layout() {
+	if repair.RecordOf(a.Extent) == repair.RecordOf(b.Extent) && a.Start+a.Len == b.Start || a.Chunk.Layout() != b.Chunk.Layout() {
 		return false
 	}
 	return maps.Equal(placesOf(a, a.Start+a.Len), placesOf(b, b.Start))

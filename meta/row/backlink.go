@@ -44,7 +44,7 @@ func appendBacklinks(b []byte, backlinks []Backlink) []byte {
 	return b
 }
 
-func readBacklinks(d *decoder) (backlinks []Backlink) {
+func readBacklinks(d *decoder, backlinks []Backlink) []Backlink {
 	for more := true; more; {
 		if len(backlinks) > BacklinksMax {
 			d.Fail(errors.New("too many backlinks"))

@@ -210,6 +210,7 @@ type Inode struct {
 	Held      bool    // it is in the trash, and counts for quotas because a program may have it open
 	Hides     bool    // a folder that closes a removed one below it; see markHiding
 	Descent   Descent // of a folder that a restore has made
+	MovedAt   int64   // the second of a folder's last rename, from which its files have had their keys
 	S3        objectMarks
 	Backlinks []Backlink
 
@@ -246,6 +247,7 @@ const (
 	inodeDescent
 	inodeObject
 	inodeBacklinks
+	inodeMovedAt
 	inodeEnd
 )
 
@@ -274,6 +276,7 @@ func (in *Inode) Encode(b []byte) []byte {
 	set(inodeHeld, in.Held)
 	set(inodeHides, in.Hides)
 	set(inodeDescent, in.Descent != Descent{})
+	set(inodeMovedAt, in.MovedAt != 0)
 	set(inodeObject, in.S3 != objectMarks{})
 	set(inodeBacklinks, len(in.Backlinks) > 0)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
@@ -330,6 +333,9 @@ func (in *Inode) Encode(b []byte) []byte {
 	if has&inodeDescent != 0 {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(in.Descent.Source)), uint64(in.Descent.First))
 	}
+	if has&inodeMovedAt != 0 {
+		b = binary.AppendUvarint(b, uint64(in.MovedAt))
+	}
 	if has&inodeObject != 0 {
 		b = in.S3.encode(b)
 	}
@@ -338,8 +344,14 @@ func (in *Inode) Encode(b []byte) []byte {
 
 // DecodeInode reads a row of KindInode.
 func DecodeInode(ino dfs.Ino, b []byte) (*Inode, error) {
+	in := new(Inode)
+	return in, in.Decode(ino, b)
+}
+
+// Decode replaces the inode by that of a row, and reuses its memory. A scan that keeps no inode needs only one.
+func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 	d := decodeKept("inode", b)
-	in := &Inode{}
+	*in = Inode{Backlinks: in.Backlinks[:0]}
 	has := d.Uvarint()
 	if has >= inodeEnd {
 		d.Fail(fmt.Errorf("unknown parts %#x", has))
@@ -408,14 +420,17 @@ func DecodeInode(ino dfs.Ino, b []byte) (*Inode, error) {
 	if has&inodeDescent != 0 {
 		in.Descent = Descent{dfs.Ino(d.Uvarint()), dfs.Ino(d.Uvarint())}
 	}
+	if has&inodeMovedAt != 0 {
+		in.MovedAt = int64(d.positive())
+	}
 	if has&inodeObject != 0 {
 		in.S3.read(&d)
 		in.Flags |= in.S3.flags()
 	}
 	if has&inodeBacklinks != 0 {
-		in.Backlinks = readBacklinks(&d)
+		in.Backlinks = readBacklinks(&d, in.Backlinks)
 	}
-	return in, d.Done()
+	return d.Done()
 }
 
 // NewBytes notes that the command changes the bytes or the size of a file. No ETag outlives them.

@@ -61,7 +61,7 @@ var rowKinds = map[byte]struct {
 	KindTrashDue:  {"trash-due", 7, decodeMarker},
 	KindOrder:     {"order", 11, decodeAny("order")},
 	KindVersion:   {"version", 13, func(k, b []byte) (any, error) { return DecodeOldVersion(k, b) }},
-	KindVersionID: {"version-id", 13, decodeAny("id of a version")},
+	KindVersionID: {"version-id", 13, decodeVersionID},
 	KindHeld:      {"held", 9, decodeMarker},
 	KindQuota:     {"quota", 7, func(_, b []byte) (any, error) { return DecodeQuota(QuotaID{}, b) }},
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/object"
 )
 
 // An area is a folder, with all that is below it, that has a quota or its own history, or to which certificates can be limited.
@@ -87,6 +88,23 @@ type Child struct {
 	Ino     dfs.Ino
 }
 
+// ChildOf returns an entry as a part of S3 keys. ok is false if no key leads through it.
+func ChildOf(e Dentry, read func(dfs.Ino) (*Inode, error)) (c Child, ok bool, err error) {
+	long := ""
+	if object.IsHashed(e.Name) {
+		in, err := read(e.Ino)
+		if err != nil || in == nil {
+			return c, false, err
+		}
+		long = in.S3.Long
+	}
+	if c.Ino = e.Ino; object.IsEscaped(e.Name) {
+		c.Escaped = 1
+	}
+	c.Part, ok = object.PartOf(e.Name, e.Mode, long)
+	return c, ok, nil
+}
+
 // Key returns the key of the row.
 func (c Child) Key(dir dfs.Ino) []byte {
 	return append(append(Key1(KindOrder, uint64(dir)), c.Part...), 0, c.Escaped)
@@ -123,8 +141,11 @@ func EncodeDentries(b []byte, list []Dentry) []byte {
 
 // DecodeDentries reads a row of KindDentry.
 func DecodeDentries(b []byte) ([]Dentry, error) {
+	return decodeDentries(make([]Dentry, 0, 1), b) // inlined, so the list of a scan stays on its stack
+}
+
+func decodeDentries(list []Dentry, b []byte) ([]Dentry, error) {
 	d := decodeKept("dentry", b)
-	list := make([]Dentry, 0, 1)
 	for first := true; first || len(d.Left) > 0; first = false {
 		e := Dentry{Slot: d.Byte(), Mode: uint32(d.Byte()) << 12}
 		e.Ino = dfs.Ino(d.Uvarint())

@@ -1,6 +1,7 @@
 package row
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -15,7 +16,11 @@ type VersionMarks struct {
 	Key      string           // of an old version
 	ID       object.VersionID // of a file; 0: it follows from the inode
 	Lock     object.Lock
-	LockedAt int64 // the second in which its retention began
+	LockedAt int64    // the second in which its retention began
+	Wrote    dfs.Time // see Inode.DataTime; zero: the ctime
+
+	Hollow  bool   // a folder without any key in or below it. The order index of its parent lacks it
+	Hollows uint64 // how many of its subfolders are hollow
 
 	Rule *VersionRule // of a bucket's folder, once all folders below have their marks. Nothing changes it in place
 }
@@ -36,7 +41,14 @@ func bit(is bool) byte {
 
 func (m *VersionMarks) encode(b []byte) []byte {
 	b = binary.AppendUvarint(AppendString(binary.AppendUvarint(b, uint64(m.Bucket)), m.Key), uint64(m.ID))
-	b = binary.AppendVarint(binary.AppendVarint(append(b, byte(m.Lock.Mode), bit(m.Lock.Hold)|bit(m.Lock.HoldOff)<<1), m.Lock.Until), m.LockedAt)
+	has := bit(m.Lock.Hold) | bit(m.Lock.HoldOff)<<1 | bit(m.Wrote != dfs.Time{})<<2 | bit(m.Hollow)<<3 | bit(m.Hollows != 0)<<4
+	b = binary.AppendVarint(binary.AppendVarint(append(b, byte(m.Lock.Mode), has), m.Lock.Until), m.LockedAt)
+	if m.Wrote != (dfs.Time{}) {
+		b = AppendTime(b, m.Wrote)
+	}
+	if m.Hollows != 0 {
+		b = binary.AppendUvarint(b, m.Hollows)
+	}
 	r := m.Rule
 	if r == nil {
 		return append(b, 0)
@@ -47,13 +59,40 @@ func (m *VersionMarks) encode(b []byte) []byte {
 
 func (m *VersionMarks) read(d *decoder) {
 	m.Bucket, m.Key, m.ID = dfs.Ino(d.Uvarint()), d.String(object.KeyMax), object.VersionID(d.Uvarint())
-	mode, hold := d.Byte(), d.Byte()
-	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(mode), Hold: hold&1 != 0, HoldOff: hold&2 != 0, Until: d.Varint()}, d.Varint()
+	mode, has := d.Byte(), d.Byte()
+	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(mode), Hold: has&1 != 0, HoldOff: has&2 != 0, Until: d.Varint()}, d.Varint()
+	if has&4 != 0 {
+		m.Wrote = d.Time()
+	}
+	if m.Hollow = has&8 != 0; has&16 != 0 {
+		m.Hollows = d.positive()
+	}
 	if status := object.Status(d.Byte()); status != 0 {
 		bits := d.Byte()
 		v := object.Versioning{Status: status, Locks: bits&1 != 0, Mode: object.Mode(d.Byte()), Days: uint16(d.Uvarint()), Years: uint16(d.Uvarint())}
 		m.Rule = &VersionRule{v, d.Time(), d.Time(), bits&2 != 0}
 	}
+}
+
+// DataTime returns when a file in a bucket with versions has got its bytes. Programs can set the mtime, and chmod sets the ctime.
+func (in *Inode) DataTime() dfs.Time { return cmp.Or(in.S3.Versions.Wrote, in.Ctime) }
+
+func (in *Inode) keepDataTime() {
+	if in.S3.Versioned && in.S3.Versions.ID == 0 && in.Written != 0 {
+		in.S3.Versions.Wrote = in.DataTime()
+	}
+}
+
+// Changed is dfs.Attr.Changed, and keeps the DataTime unless NewBytes came before.
+func (in *Inode) Changed(now dfs.Time) {
+	in.keepDataTime()
+	in.Attr.Changed(now)
+}
+
+// DropLink is dfs.Attr.DropLink, and keeps the DataTime.
+func (in *Inode) DropLink(now dfs.Time) {
+	in.keepDataTime()
+	in.Attr.DropLink(now)
 }
 
 // IsOldVersion reports whether a row of KindVersion keeps the inode. It has no name then, and is no orphan.
@@ -101,4 +140,43 @@ func DecodeOldVersion(k, b []byte) (*OldVersion, error) {
 		Marker: dfs.Ino(d.Uvarint()), Nanos: d.Uvarint32(), Folders: d.String(16 * object.KeyMax),
 	}
 	return o, d.Done()
+}
+
+// FolderNote has the rights of a private folder that went while it had old versions.
+type FolderNote struct {
+	Nanos           int64 // when it went
+	Mode, UID, GID  uint32
+	ACL, DefaultACL string
+}
+
+// EncodeFolderNotes returns the row of KindVersionID with the id 0.
+func EncodeFolderNotes(list []FolderNote) []byte {
+	b := []byte{Version}
+	for _, n := range list {
+		for _, number := range [...]uint64{uint64(n.Nanos), uint64(n.Mode), uint64(n.UID), uint64(n.GID)} {
+			b = binary.AppendUvarint(b, number)
+		}
+		b = AppendString(AppendString(b, n.ACL), n.DefaultACL)
+	}
+	return b
+}
+
+// DecodeFolderNotes reads such a row.
+func DecodeFolderNotes(b []byte) (list []FolderNote, _ error) {
+	d := Decode("notes of a folder", b)
+	for d.Err == nil && len(d.Left) > 0 {
+		n := FolderNote{Nanos: int64(d.Uvarint()), Mode: dfs.TypeDir}
+		if len(d.Left) > 0 || list != nil { // a row with only a time admits nobody
+			n.Mode, n.UID, n.GID, n.ACL, n.DefaultACL = d.Uvarint32(), d.Uvarint32(), d.Uvarint32(), d.String(len(b)), d.String(len(b))
+		}
+		list = append(list, n)
+	}
+	return list, d.Done()
+}
+
+func decodeVersionID(k, b []byte) (any, error) {
+	if len(k) > 8 && binary.BigEndian.Uint64(k[len(k)-8:]) == 0 {
+		return DecodeFolderNotes(b)
+	}
+	return DecodeNumber("id of a version", b)
 }

@@ -12,10 +12,11 @@ import (
 
 // needsRoom reports whether quotas may refuse a command. They never refuse the file in which packing holds its copies, because
 // packing frees space. That file is root's, has no permissions, and can get no name.
-func needsRoom(c meta.Command) bool {
+// Nor do they refuse the folder that a mirror needs to move or remove anything.
+func (m *mutation) needsRoom(c meta.Command) bool {
 	op, is := c.Op.(*meta.Create)
 	packs := is && op.Tmpfile && op.Excl && op.Parent == dfs.RootIno && op.Mode == dfs.TypeFile && c.Cred.UID == 0
-	return meta.TraitsOf(c.Op).Grows && !packs
+	return meta.TraitsOf(c.Op).Grows && !packs && (!is || !m.l.mirrors.IsWork(m.session, op))
 }
 
 // lockWithinQuotas is lock, and reserves what the commands add to quotas. It refuses them if there is no room.
@@ -30,7 +31,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 			m.refuse(&m.commands[i], dfs.EDQUOT)
 		}
 	}
-	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, needsRoom) {
+	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, m.needsRoom) {
 		return m.lock(ctx)
 	}
 	// Mounts may need the inodes to return their grants, so the wait for room comes first. The recalls then bring changes

@@ -87,6 +87,13 @@ func (t *Trail) MovedAway(snapshot uint64) (nanos int64) {
 	return 0
 }
 
+// DropPending removes the copies that mv has made since a folder last lost its name, if failed says so.
+func (t *Trail) DropPending(failed func(heir dfs.Ino) bool) {
+	t.Heirs = slices.DeleteFunc(t.Heirs, func(p Place) bool {
+		return p.Name == Moved && (len(t.Places) == 0 || t.Places[len(t.Places)-1].At.Nanos < p.At.Nanos) && failed(p.Folder)
+	})
+}
+
 // Drop removes names of a folder.
 func (t *Trail) Drop(folder dfs.Ino, names ...string) {
 	is := func(p Place) bool { return p.Folder == folder && slices.Contains(names, p.Name) }

@@ -25,7 +25,7 @@ type cloning struct {
 	t       *Jobs
 	job     *meta.TreeJob
 	planned query.ClonePlan
-	padded  map[recordID]bool // records that have nothing but bytes of the clone and zeros
+	padded  map[repair.Record]bool // records that have nothing but bytes of the clone and zeros
 }
 
 func (c *cloning) run(ctx context.Context) (err error) {
@@ -83,7 +83,7 @@ func (c *cloning) copy(ctx context.Context) (err error) {
 	if err == nil {
 		err = t.walk(ctx, func(v meta.View) error { return query.CheckClone(v, c.job, c.planned.Names) })
 	}
-	if err == nil && c.job.Foreign && c.planned.IsArea {
+	if err == nil && c.job.Foreign {
 		t.term.Log("a clone cannot share its rewritten bytes with its source", c.dropDeadBytes(ctx))
 	}
 	return err
@@ -149,8 +149,10 @@ func (c *cloning) readSource(ctx context.Context, of dfs.Ino) (snapshot uint64, 
 		snapshot = s.Number
 	}
 	return snapshot, c.t.walk(ctx, func(v meta.View) (err error) {
-		c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err)
-		return err
+		if c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err); err != nil {
+			return err
+		}
+		return query.CheckNoneGone(v, c.job.Source, snapshot, c.t.term.Gone())
 	})
 }
 

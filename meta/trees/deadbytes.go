@@ -12,8 +12,8 @@ import (
 	"dfs/meta/repair"
 )
 
-// dropDeadBytes rewrites the records that a clone of a whole area has only in part. The rest was removed or overwritten in
-// the source, and the clone's mounts must not get it. The source moves too, so its next clone writes nothing.
+// dropDeadBytes rewrites the records that a clone into another area has only in part. The rest is of other files, or was
+// overwritten, and the clone's mounts must not get it. The source moves too, so its next clone writes nothing.
 // This only saves space: unpack gives the clone its own copy of all that is left.
 func (c *cloning) dropDeadBytes(ctx context.Context) error {
 	return c.eachForeign(ctx, func(mover repair.Mover, partial []dfs.FileExtent) error {

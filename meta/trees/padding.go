@@ -16,24 +16,16 @@ import (
 // paddingAtOnce is how many records are read at the same time.
 const paddingAtOnce = 16
 
-// recordID names a record.
-type recordID struct {
-	chunk dfs.ChunkID
-	at    uint32
-}
-
-func recordOf(e dfs.FileExtent) recordID { return recordID{e.Chunk, e.Record} }
-
 // withoutPadded takes those records out of a result of query.ForeignExtents whose other bytes are only padding.
 func (c *cloning) withoutPadded(ctx context.Context, mover repair.Mover, list []dfs.FileExtent) []dfs.FileExtent {
 	var reads errgroup.Group
 	reads.SetLimit(paddingAtOnce)
 	blank := make([]bool, len(list)) // by the first extent of each record
 	for from, to := 0, 0; from < len(list); from = to {
-		for to < len(list) && recordOf(list[to]) == recordOf(list[from]) {
+		for to < len(list) && repair.RecordOf(list[to].Extent) == repair.RecordOf(list[from].Extent) {
 			to++
 		}
-		if gaps, is := paddingOf(list[from:to]), &blank[from]; gaps != nil && !c.padded[recordOf(list[from])] {
+		if gaps, is := paddingOf(list[from:to]), &blank[from]; gaps != nil && !c.padded[repair.RecordOf(list[from].Extent)] {
 			reads.Go(func() error {
 				*is = mover.AreZeros(ctx, gaps)
 				return nil
@@ -42,14 +34,14 @@ func (c *cloning) withoutPadded(ctx context.Context, mover repair.Mover, list []
 	}
 	_ = reads.Wait() // a record that cannot be read stays in the list
 	if c.padded == nil {
-		c.padded = map[recordID]bool{}
+		c.padded = map[repair.Record]bool{}
 	}
 	for i, is := range blank {
 		if is {
-			c.padded[recordOf(list[i])] = true
+			c.padded[repair.RecordOf(list[i].Extent)] = true
 		}
 	}
-	return slices.DeleteFunc(list, func(e dfs.FileExtent) bool { return c.padded[recordOf(e)] })
+	return slices.DeleteFunc(list, func(e dfs.FileExtent) bool { return c.padded[repair.RecordOf(e.Extent)] })
 }
 
 // paddingOf returns the gaps between the sorted extents of one record, or nil if one of them cannot be padding.

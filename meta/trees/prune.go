@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/query"
 )
 
 // Bounds of removing a tree.
@@ -131,7 +132,7 @@ func (p *pruning) end(ctx context.Context) error {
 	op := &meta.EndTreeJob{Job: j.ID, Top: j.Top, Name: j.Name}
 	var path string
 	err := t.group.Read(ctx, func(v meta.View) (err error) {
-		if op.Folder, err = v.Home(j); err == nil && op.Folder != j.Folder {
+		if op.Folder, err = query.HomeOfJob(v, j); err == nil && op.Folder != j.Folder {
 			op.Shelter = true
 			path, err = v.Within(j.Within).Path(op.Folder)
 		}

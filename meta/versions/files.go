@@ -2,6 +2,7 @@ package versions
 
 import (
 	"cmp"
+	"slices"
 
 	"dfs"
 	"dfs/meta/row"
@@ -41,7 +42,7 @@ func TooManyNames(in *row.Inode, more uint32) bool {
 
 // IsLoose reports whether the id of a file would be lost with its next change.
 func IsLoose(rule *row.VersionRule, in *row.Inode) bool {
-	return rule != nil && in != nil && in.IsFile() && in.Nlink > 0 && !IsSettled(in) && (rule.Status == object.Enabled || in.Ctime.Compare(rule.Last) < 0)
+	return rule != nil && in != nil && in.IsFile() && in.Nlink > 0 && !IsSettled(in)
 }
 
 // Settle fixes the ids of those files that are loose. Mounts and snapshots see no change.
@@ -56,36 +57,99 @@ func Settle(rule *row.VersionRule, files []dfs.Ino, read func(dfs.Ino) (*row.Ino
 	return nil
 }
 
-// IsKept reports whether an earlier state of a file is an old version of its key.
-func IsKept(r Reader, was *row.Inode) (bool, error) {
-	list, err := Of(r, was)
-	if len(list) == 0 {
-		return false, err
-	}
-	o, err := list[0].Find(IDOf(list[0].VersionRule, was))
-	return o != nil, err
+// Shown is a loose file as a client is about to see it.
+type Shown struct {
+	*row.Inode
+	Key string
+	ID  object.VersionID
 }
 
-// restSeconds is how long a file must be unchanged to count as finished.
-const restSeconds = 3600
+// Lasts reports whether the key has the id for good: as an old version, or as its settled file.
+func (s Shown) Lasts(r Reader, bucket dfs.Ino) (bool, error) {
+	if o, err := (&Key{Rows: r, Bucket: bucket, Text: s.Key}).Find(s.ID); o != nil || err != nil {
+		return o != nil, err
+	}
+	now, err := inode(r, s.Ino)
+	if now == nil || now.S3.Versions.ID != s.ID {
+		return false, err
+	}
+	list, err := Of(r, now)
+	return slices.ContainsFunc(list, func(k *Key) bool { return k.Bucket == bucket && k.Text == s.Key }), err
+}
 
-// Spoils reports whether a change from an offset on ends a finished version that is not settled.
-func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
-	if in.S3.Versioned && from < in.Size && now.Sec-in.Ctime.Sec >= restSeconds {
+// IsKept reports whether a state of a file is an old version of one of its keys.
+func IsKept(r Reader, was *row.Inode) (bool, error) {
+	list, err := Of(r, was)
+	for _, k := range list {
+		if o, err := k.Find(IDOf(k.VersionRule, was)); o != nil || err != nil {
+			return o != nil, err
+		}
+	}
+	return false, err
+}
+
+// NeedsID reports whether a file needs another id after it has got a name in a folder. A hard link can bring even a
+// loose file back to a key that has it as an old version. fresh says that its id was made for this name.
+func NeedsID(r Reader, in, dir *row.Inode, fresh bool) (bool, error) {
+	if dir.S3.Versions.Bucket == 0 || !in.IsFile() {
+		return false, nil
+	} else if IsSettled(in) && !fresh {
 		return true, nil
 	}
-	return predates(r, in, from < in.Size)
+	return IsKept(r, in)
+}
+
+// Depart comes before a rename. A file that leaves its bucket keeps its version there, as if it were removed.
+func Depart(r Reader, in, from, to *row.Inode) error {
+	bucket := from.S3.Versions.Bucket
+	if bucket == 0 || bucket == to.S3.Versions.Bucket {
+		return nil
+	}
+	top, err := inode(r, bucket)
+	if top != nil && IsLoose(top.S3.Versions.Rule, in) && keeps(top.S3.Versions.Rule, in) {
+		in.S3.Versions.ID = IDOf(top.S3.Versions.Rule, in)
+	}
+	return err
+}
+
+// restSeconds is how long the bytes of a file must be unchanged to count as finished.
+const restSeconds = 3600
+
+func rests(in *row.Inode, now dfs.Time) bool {
+	return in.S3.Versioned && in.Size > 0 && now.Sec-in.DataTime().Sec >= restSeconds
+}
+
+// pauseSeconds is the longest pause that counts as a part of the first writing of a file.
+const pauseSeconds = 10
+
+// Spoils reports whether a change from an offset on ends a finished version that is not settled. A young file is finished once
+// it has rested for longer than its writing took. That time doubles with each such version, so a database gets only a few.
+func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
+	wrote := in.DataTime().Sec
+	if from < in.Size && in.S3.Versioned && now.Sec-wrote >= min(max(wrote-in.Btime.Sec, pauseSeconds), restSeconds) {
+		return true, nil
+	}
+	return predates(r, in)
+}
+
+// NoteWrite comes before a change from an offset on that keeps no version. After an append the finished bytes are still
+// there, so the next overwrite must keep them.
+func NoteWrite(in *row.Inode, from uint64, now dfs.Time) {
+	var wrote dfs.Time
+	if from >= in.Size && rests(in, now) {
+		wrote = in.DataTime()
+	}
+	in.S3.Versions.Wrote = wrote
 }
 
 // IsFinished reports whether a file keeps a version when it gets another name.
-func IsFinished(r Reader, in *row.Inode) (bool, error) {
-	older, err := predates(r, in, true)
-	return older || IsSettled(in), err
+func IsFinished(r Reader, in *row.Inode, now dfs.Time) (bool, error) {
+	older, err := predates(r, in)
+	return older || rests(in, now) || IsSettled(in), err
 }
 
 // predates reports whether a file that is not settled has data from before the last change of its bucket's status.
-// The mtime still shows that after a chmod. It does not count for appends, of which a mount may have many unsent ones.
-func predates(r Reader, in *row.Inode, byMtime bool) (bool, error) {
+func predates(r Reader, in *row.Inode) (bool, error) {
 	if !in.S3.Versioned || in.Size == 0 || IsSettled(in) {
 		return false, nil
 	}
@@ -96,10 +160,7 @@ func predates(r Reader, in *row.Inode, byMtime bool) (bool, error) {
 		}
 		if err != nil {
 			return false, err
-		} else if dir == nil || dir.S3.Versions.Rule == nil {
-			continue
-		}
-		if last := dir.S3.Versions.Rule.Last; in.Ctime.Compare(last) < 0 || byMtime && in.Btime.Compare(last) < 0 && in.Mtime.Compare(last) < 0 {
+		} else if dir != nil && dir.S3.Versions.Rule != nil && in.DataTime().Compare(dir.S3.Versions.Rule.Last) < 0 {
 			return true, nil
 		}
 	}

@@ -32,10 +32,10 @@ type Key struct {
 	Text   string
 	Gate   dfs.Ino // see row.OldVersion
 
-	folders []dfs.Ino // of the key, as far as they exist
-	rights  []byte    // of those; see row.OldVersion.Folders
-	owner   uint32    // of the bucket
-	closed  int64     // see ReadNotes
+	folders []*row.Inode // of the key, as far as they exist, the deepest first
+	rights  []byte       // of those; see row.OldVersion.Folders
+	owner   uint32       // of the bucket
+	notes   []note       // see ReadNotes
 }
 
 func inode(r Reader, ino dfs.Ino) (*row.Inode, error) {
@@ -46,15 +46,24 @@ func inode(r Reader, ino dfs.Ino) (*row.Inode, error) {
 	return row.DecodeInode(ino, b)
 }
 
-// partAt returns the part of keys that a backlink leads to.
-func partAt(r Reader, in *row.Inode, p row.Backlink) (part string, ok bool, err error) {
+// entryAt returns the entry that a backlink leads to, or nil.
+func entryAt(r Reader, in *row.Inode, p row.Backlink) (*row.Dentry, error) {
 	b, err := r.Get(row.Key2(row.KindDentry, uint64(p.Folder), p.Hash))
 	if b == nil {
-		return "", false, err
+		return nil, err
 	}
 	list, err := row.DecodeDentries(b)
 	if i := slices.IndexFunc(list, func(e row.Dentry) bool { return e.Ino == in.Ino }); i >= 0 {
-		part, ok = PartOf(list[i].Name, in)
+		return &list[i], err
+	}
+	return nil, err
+}
+
+// partAt returns the part of keys that a backlink leads to.
+func partAt(r Reader, in *row.Inode, p row.Backlink) (part string, ok bool, _ error) {
+	e, err := entryAt(r, in, p)
+	if e != nil {
+		part, ok = PartOf(e.Name, in)
 	}
 	return part, ok, err
 }
@@ -77,11 +86,11 @@ func At(r Reader, dir *row.Inode, rest string) (*Key, error) {
 		if err = cmp.Or(err, parentErr); err != nil || !ok || parent == nil {
 			return nil, err
 		}
-		if k.Gate == 0 && isGate(dir) {
+		if k.Gate == 0 && IsGate(dir) {
 			k.Gate = dir.Ino
 		}
 		k.rights = appendRights(k.rights, dir)
-		k.Text, k.folders, dir = part+k.Text, append(k.folders, dir.Ino), parent
+		k.Text, k.folders, dir = part+k.Text, append(k.folders, dir), parent
 	}
 	if k.VersionRule, k.owner = dir.S3.Versions.Rule, dir.UID; k.VersionRule == nil || len(k.Text) > object.KeyMax {
 		return nil, nil
@@ -120,9 +129,12 @@ func IDOf(rule *row.VersionRule, in *row.Inode) object.VersionID {
 	return object.NewVersionID(in.Btime, uint64(in.Ino), in.Written)
 }
 
-// Keeps reports whether a file stays as an old version. While versioning is suspended, only those from before do.
-func (k *Key) Keeps(in *row.Inode) bool {
-	return k.Text != "" && (k.Status == object.Enabled || IDOf(k.VersionRule, in) != object.NullVersion && (in.S3.Versions.ID != 0 || in.Ctime.Compare(k.Last) < 0))
+// Keeps reports whether a file stays as an old version. While versioning is suspended, only those from before do, and those
+// whose id a client may know.
+func (k *Key) Keeps(in *row.Inode) bool { return k.Text != "" && keeps(k.VersionRule, in) }
+
+func keeps(rule *row.VersionRule, in *row.Inode) bool {
+	return rule.Status == object.Enabled || IDOf(rule, in) != object.NullVersion && (IsSettled(in) || in.DataTime().Compare(rule.Last) < 0)
 }
 
 // Position returns where the versions of a key begin whose numbers are below n.
@@ -236,7 +248,7 @@ type Picked struct {
 }
 
 // Pick finds a version for a user, or with 0 the newest. current is the key's object, or nil. It fails with ENOENT.
-func (k *Key) Pick(id object.VersionID, current *row.Inode, uid uint32, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
+func (k *Key) Pick(id object.VersionID, current *row.Inode, cred *dfs.Cred, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
 	newest, err := k.Newest(2)
 	if current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
 		p.ID, p.In = IDOf(k.VersionRule, current), current
@@ -244,7 +256,7 @@ func (k *Key) Pick(id object.VersionID, current *row.Inode, uid uint32, read fun
 		if id == 0 && len(newest) > 0 {
 			id = newest[0].ID
 		}
-		if p.Old, err = k.Find(id); err != nil || p.Old == nil || !k.Admits(p.Old, uid) {
+		if p.Old, err = k.Find(id); err != nil || p.Old == nil || !k.Admits(p.Old, cred, 0) {
 			return Picked{}, cmp.Or(err, error(dfs.ENOENT))
 		}
 		if p.ID = id; p.Old.Ino != 0 {
@@ -321,17 +333,4 @@ func Set(m *row.VersionMarks, v object.Versioning, now dfs.Time) error {
 		return object.NoLocks
 	}
 	return nil
-}
-
-// End notes that no bucket names a folder. It ends the versioning only if that is empty.
-func End(r Reader, top *row.Inode) (ended bool, _ error) {
-	m := &top.S3.Versions
-	left, err := Scan(r, top.Ino, "", "", 1)
-	if ended = err == nil && len(left) == 0 && top.Size == 0; ended {
-		*m = row.VersionMarks{}
-	} else if m.Rule != nil {
-		m.Rule = new(*m.Rule)
-		m.Rule.Served = false
-	}
-	return ended, err
 }

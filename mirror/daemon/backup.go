@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dfs/internal/exclude"
@@ -62,8 +63,30 @@ func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 	return nil, askForRepository(err)
 }
 
+// surveyPause, for each file of a repository, bounds what scheduled rounds spend on surveys: a bucket gets one request in 100 s.
+const surveyPause = 100 * time.Millisecond
+
+// survey notes that the repository has lost files. The round goes on, since it still saves the new ones.
+func (w *worker) survey(ctx context.Context, r *round) error {
+	if r.orders.Rounds <= w.state.Done.Rounds && time.Now().Before(w.nextSurvey) {
+		return nil
+	}
+	files, err := w.repo.Survey(ctx)
+	if errors.Is(err, restic.ErrDamaged) {
+		w.logger.Error("the repository has lost a file", "err", err)
+		w.state.Differs = strings.ToValidUTF8(err.Error(), "?")
+	} else if err != nil {
+		return err
+	}
+	w.nextSurvey = time.Now().Add(time.Duration(files) * surveyPause)
+	return nil
+}
+
 func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	parent, err := w.lastBackup(ctx)
+	if err == nil {
+		err = w.survey(ctx, r)
+	}
 	if err != nil {
 		return err
 	}
@@ -71,7 +94,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		parent, r.from = nil, 0
 	}
 	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
-	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove &&
+	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove && parent.Above() == r.GatesAbove &&
 		slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
 	if r.backup = w.state.Backup; err != nil {
 		return err
@@ -80,7 +103,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	}
 	tags := append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number))
 	if r.ClosedAbove {
-		tags = append(tags, restic.PrivateTag)
+		tags = append(tags, restic.PrivateTag, restic.AboveTag+r.GatesAbove)
 	}
 	return w.transfer(ctx, w.home, d, "copying", snapshot.Options{Settings: r.Settings}, func(records tree.Source) error {
 		made, _, err := w.repo.Backup(ctx, records, restic.Options{

@@ -148,6 +148,7 @@ func TestImportClosesThePastOfAFolderThatItRemoves(t *testing.T) {
 		s.keep(s.top)
 		before := s.shows(old)
 		check(os.Chmod(dir, 0o755))
+		check(os.Chmod(dir+"/..", 0o755))
 		check(os.Mkdir(dir+"/private", 0o700))
 		check(ingest.Import(ctx, s.fs, transfer.Job{Source: []byte(dir), Path: []byte("/top"), Manifest: []byte(t.TempDir()), Confirmed: true, Delete: true}, func(transfer.Event) {}))
 		if time.Sleep(5 * time.Second); !before || s.shows(old) {

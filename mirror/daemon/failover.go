@@ -42,6 +42,7 @@ func (w *worker) promote(ctx context.Context, encoded []byte) error {
 
 func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
+	var dropped []error
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
 		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
@@ -52,6 +53,10 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		if err != nil {
 			return err
 		}
+		if encoded, dropped, err = w.withoutMoved(ctx, list.Snapshots, encoded); err != nil {
+			return err
+		}
+		to.Undone = w.common()
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
@@ -77,7 +82,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	s, refused := w.state, append(refused, settings.LostVersions(encoded, "/")...)
+	s, refused := w.state, slices.Concat(refused, dropped, settings.Suspended(encoded), settings.LostVersions(encoded, "/"))
 	s.Tried.Promotes, s.Done.Promotes, s.Error, s.Failures, s.Note = c.Orders.Promotes, c.Orders.Promotes, "", 0, ""
 	for _, err := range refused {
 		w.logger.Warn("a setting of the source is not set", "err", err)
@@ -92,6 +97,24 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
+}
+
+// withoutMoved fits the settings to the snapshot to promote. They are for the round with the latest moment, which after an
+// interrupted promotion is not the last snapshot.
+func (w *worker) withoutMoved(ctx context.Context, all []*adminpb.Snapshot, encoded []byte) (_ []byte, dropped []error, _ error) {
+	newest := w.state.Snapshot
+	latest, _ := mirrorpb.MomentOf(w.state.SnapshotName)
+	for _, s := range all {
+		if moment, err := mirrorpb.MomentOf(s.Name); err == nil && len(w.state.Settings) == 0 && moment.After(latest) {
+			newest, latest = s.Number, moment
+		}
+	}
+	earlier, err := w.home.topIn(ctx, w.copy.Folder, w.copy.PromoteTo)
+	theirs, theirsErr := w.home.topIn(ctx, w.copy.Folder, newest)
+	if err = cmp.Or(err, theirsErr); err != nil {
+		return nil, nil, err
+	}
+	return settings.WithoutMoved(ctx, w.fs, earlier, theirs, encoded)
 }
 
 // lastSettings returns the present settings of a demoted source, if it answers at once. It notices if that was writable meanwhile.
@@ -151,12 +174,15 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	}
 	s := proto.CloneOf(w.state)
 	s.Rejoining, s.Torn, s.Origin = false, true, r.Origin
-	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone", own.Path, name)
+	s.Note = fmt.Sprintf("some changes may never have reached the mirror, and only a snapshot keeps them: 'dfs diff --root %.200q --since %s' lists all that was undone or replaced", own.Path, name)
 	if followed {
 		s.Replaces = r.Promoted.Id
 	}
-	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings); err != nil {
+	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), dfs.Ino(r.Origin.Folder), own.Settings); err != nil {
 		return err
+	}
+	if undone := theirs.GetUndone(); followed && undone != nil && otherOrigin(theirs.Origin, own.Origin) == "" {
+		s.Undone = &mirrorpb.Pair{Source: undone.Own, Own: undone.Source}
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size

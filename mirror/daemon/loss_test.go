@@ -146,3 +146,21 @@ func TestVerificationNamesADamagedOlderBackup(t *testing.T) {
 		}
 	})
 }
+
+func TestRoundNoticesEachFileThatTheRepositoryHasLost(t *testing.T) {
+	withMirror(t, func(t *testing.T, s, _ *testSite, _ uint64) {
+		ctx, id, vault := t.Context(), s.backUp("secret"), store.NewFolder(s.vault, "/vault")
+		if wrong := s.now(id).Differs; wrong != "" {
+			t.Fatal(wrong)
+		}
+		for _, dir := range []string{"data/" + must(s.vault.ReadDir("/vault/data"))[0].Name, "index", "keys"} {
+			name := dir + "/" + must(vault.List(ctx, dir))[0]
+			data := must(vault.Get(ctx, name, 8<<20))
+			if check(vault.Put(ctx, name, data[:len(data)-1])); dir == "keys" {
+				s.fails(id, "bring it back")
+			} else if wrong := s.now(id).Differs; !strings.Contains(wrong, name) {
+				t.Errorf("after a cut of %s: %q", name, wrong)
+			}
+		}
+	})
+}

@@ -48,7 +48,7 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
 	case own.PrivateAbove || !hidden && (r.Closed || !own.Closed):
 	default:
-		err = r.ask(mirrorpb.State_OPEN, "the folder gets the mode of its source, and would be open to more users here: close a folder above it, or run 'dfs mirror accept'")
+		err = r.ask(mirrorpb.State_OPEN, "the folder gets the mode of its source, and may be open to more users here: close a folder above it to all but root, or run 'dfs mirror accept'")
 		s.MayOpen = hidden && err == nil
 	}
 	return err
@@ -102,9 +102,14 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	if err := w.save(ctx); err != nil {
 		return err
 	}
+	if !d.Based() {
+		if o.Stayed, err = w.stayed(ctx, r); err != nil {
+			return err
+		}
+	}
 	failures := s.Failures
 	o.Classes = settings.Classes(r.Settings)
-	done, err := w.apply(ctx, w.source, d, s.Snapshot, "copying", o)
+	done, err := w.apply(ctx, w.source, d, w.common().GetOwn(), "copying", o)
 	r.changed, r.lost = true, done.Replaced.Bytes+done.Removed.Bytes
 	if errors.Is(err, dfs.EDQUOT) {
 		s.Round.Tries, s.Failures = triesMax, failures // its progress is undone, and only a newer snapshot may fit
@@ -121,6 +126,18 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		err = w.recount(ctx, r)
 	}
 	return err
+}
+
+// stayed returns folder.Options.Stayed; nil if the two sides have no common snapshots.
+func (w *worker) stayed(ctx context.Context, r *round) (func(uint64, string) bool, error) {
+	if exists, err := w.existsAtHome(ctx, w.common().GetOwn()); !exists {
+		return nil, err
+	}
+	since, err := w.source.delta(ctx, r.Origin.Folder, w.common().GetSource(), r.to.Number, w.copy.Plan.Exclude)
+	if err != nil {
+		return nil, err
+	}
+	return since.Stayed(ctx)
 }
 
 // spareTenants stops a round without a base if somebody is limited to a folder in the mirror. That name may be another tenant's by now.
@@ -154,7 +171,7 @@ func (w *worker) recount(ctx context.Context, r *round) error {
 
 // apply writes a delta into the mirror's folder. If the delta has a base, the folder was like the snapshot base when it began.
 func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base uint64, step string, o folder.Options) (done folder.Stats, err error) {
-	if o.Policies, o.Delete, o.Compare, o.HidePast = true, true, true, true; d.Based() {
+	if o.Policies, o.Delete, o.Compare, o.HidePast, o.Renew = true, true, true, true, true; d.Based() || o.Stayed != nil {
 		if o.Base, err = w.home.topIn(ctx, w.copy.Folder, base); err != nil {
 			return done, err
 		}
@@ -190,6 +207,8 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 	first.Shrink, first.Checkpoint = true, nil
 	if err = write(first, math.MaxInt64); err == nil {
 		err = write(o, 0)
+	} else if d.Based() && errors.Is(err, dfs.EDQUOT) { // the note about a protected file needs room, but only with a base
+		err = fmt.Errorf("%w: %v", tree.ErrBase, err)
 	}
 	return done, err
 }

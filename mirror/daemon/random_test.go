@@ -125,7 +125,11 @@ func failOverAndBack(t *testing.T, rng *rand.Rand, source, target *testSite, dis
 			target.order(id, mirrorpb.ControlRequest_NOW)
 		}
 		if rng.IntN(3) == 0 {
-			source.order(id, mirrorpb.ControlRequest_DEMOTE)
+			for began := time.Now(); !source.demote(id); time.Sleep(5 * time.Second) {
+				if time.Since(began) > 2*time.Minute {
+					t.Fatal("a mount does not write back")
+				}
+			}
 			source.await(id, "last round", func(c *mirrorpb.Copy) bool { return c.State.Base.GetFinal() })
 			if wrong := target.verify(id); wrong != "" {
 				t.Fatal(wrong)

@@ -82,6 +82,8 @@ func TestLaterChmodProtectsAMirrorAndItsPast(t *testing.T) {
 		}
 		source.chmod("/", 0o700)
 		check(source.fs.Sync(ctx))
+		target.chmod("/", 0o750)
+		check(target.fs.Sync(ctx))
 		target.fails(id, "open to more users")
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.now(id)
@@ -140,5 +142,60 @@ func TestRoundWithoutABaseAsksBeforeItFillsAGrantedFolder(t *testing.T) {
 		target.fails(id, `such as "/tenant"`)
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}
+
+func TestRoundWithoutABaseReusesNoInodeForAnother(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		private := must(source.fs.MkdirAll(ctx, root, "/top/private", 0o700))
+		for _, name := range []string{"d", "twin/in", "other/in", "same"} {
+			must(source.fs.MkdirAll(ctx, root, "/top/"+name, 0o755))
+			check(source.fs.WriteFile(ctx, root, "/top/"+name+"/f", []byte("secret"), 0o644))
+		}
+		for _, name := range []string{"twin", "twin/in", "twin/in/f", "other", "other/in", "other/in/f"} {
+			must(source.fs.SetAttr(ctx, root, must(source.fs.Lstat(ctx, "/top/"+name)).Ino, client.SetAttr{Mtime: &dfs.Time{Sec: 1}}))
+		}
+		past := fmt.Sprint(dfs.SnapshotsLongName, "/", target.now(id).SnapshotName)
+		held := map[string]dfs.Ino{}
+		for _, name := range []string{"large", "twin", "twin/in", "twin/in/f", "same", "same/f"} {
+			held[name] = must(target.fs.Lstat(ctx, "/top/"+name)).Ino
+		}
+		check(source.fs.WriteFile(ctx, root, "/top/new", []byte("secret"), 0o600))
+		check(source.fs.Rename(ctx, root, top, "new", top, "large", 0))
+		check(source.fs.Rename(ctx, root, top, "d", private.Ino, "d", 0))
+		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
+		check(source.fs.Rename(ctx, root, top, "twin", top, "other", dfs.RenameExchange))
+		source.write("same/new", 1)
+		check(source.edit("same/f", 6, "s"))
+		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.has(target.now(id).Snapshot, source.tree(0))
+		for name, ino := range held {
+			if reused := must(target.fs.Lstat(ctx, "/top/"+name)).Ino == ino; reused != strings.HasPrefix(name, "same") {
+				t.Errorf("%s is reused: %v", name, reused)
+			}
+		}
+		time.Sleep(5 * time.Second)
+		if moved, same := target.shows(past+"/d/f"), target.shows(past+"/same/f"); moved || !same {
+			t.Errorf("the past of the moved folder is readable: %v, and of the other: %v", moved, same)
+		}
+	})
+}
+
+func TestRejoinAfterAnEarlierPromotionKnowsWhichInodesAreTheSame(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top, earlier := t.Context(), dfs.Ino(source.top), target.now(id).Snapshot
+		source.write("later", 1)
+		target.now(id)
+		small, large := must(source.fs.Lstat(ctx, "/top/small")), must(source.fs.Lstat(ctx, "/top/large"))
+		check(source.fs.Unlink(ctx, root, top, "small"))
+		source.write("small", int(small.Size))
+		twin := must(source.fs.SetAttr(ctx, root, must(source.fs.Lstat(ctx, "/top/small")).Ino, client.SetAttr{Mtime: &small.Mtime}))
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
+		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
+		source.has(source.now(source.follow(target, true, 0)).Snapshot, target.tree(0))
+		if same, other := must(source.fs.Lstat(ctx, "/top/large")).Ino == large.Ino, must(source.fs.Lstat(ctx, "/top/small")).Ino == twin.Ino; !same || other {
+			t.Errorf("the same file is reused: %v, and another: %v", same, other)
+		}
 	})
 }

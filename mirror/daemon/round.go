@@ -85,12 +85,20 @@ func (w *worker) incomplete() string {
 	return ""
 }
 
+// common returns the last snapshots in which both sides had the same tree; nil if none are known.
+func (w *worker) common() *mirrorpb.Pair {
+	if s := w.state; s.Base != nil {
+		return &mirrorpb.Pair{Source: s.Base.Number, Own: s.Snapshot}
+	}
+	return w.state.Undone
+}
+
 // holding returns a request that keeps the snapshots of the source which the worker needs.
 func (w *worker) holding(round uint64) *mirrorpb.HoldRequest {
 	p, base := w.copy.Plan, w.state.Base.GetNumber()
 	req := &mirrorpb.HoldRequest{
 		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Exclude: p.Exclude,
-		Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{base, round},
+		Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{w.common().GetSource(), round},
 	}
 	if w.incomplete() != "" {
 		req.Whole = 0
@@ -171,11 +179,15 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	if err != nil {
 		return err
 	}
-	if why := otherOrigin(s.Origin, r.Origin); why != "" {
+	why := otherOrigin(s.Origin, r.Origin)
+	if why == "" && r.Rewound && s.Base != nil {
+		why = "the source has gone back to a state before the last round"
+	}
+	if why != "" {
 		if err := r.ask(mirrorpb.State_ORIGIN, "%s, and may lack files that the copy has: to follow it all the same, run 'dfs %s accept'", why, w.copy.Noun()); err != nil {
 			return err
 		}
-		s.Origin, s.Base, s.Round = nil, nil, nil
+		s.Origin, s.Base, s.Round, s.Undone = nil, nil, nil, nil
 	} else if s.SourcePath != nil && !bytes.Equal(s.SourcePath, hash(string(r.Path))) && !r.accepted { // an admin who has moved it may answer first
 		return r.ask(mirrorpb.State_MOVED, "the source has moved to %.200q, and nothing copies what is at its old path: to follow it, run 'dfs %s accept'", r.Path, w.copy.Noun())
 	}
@@ -185,8 +197,8 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 			s.Spared, s.Note, s.Unheld = nil, "", ""
 		}
 	}
-	if !slices.Contains(r.Kept, s.Base.GetNumber()) { // a source that was rolled back may use the number again
-		s.Base = nil
+	if !slices.Contains(r.Kept, w.common().GetSource()) { // a source that was rolled back may use the number again
+		s.Base, s.Undone = nil, nil
 	}
 	if w.isMirror() && !s.Doubted {
 		w.noticeLoss(ctx, r)
@@ -211,6 +223,13 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	made, err := call(ctx, w.source, mirrorpb.MirrorsClient.Hold, req)
 	if r.to = made.GetCreated(); err == nil && (r.to == nil || !proto.Equal(made.Origin, r.Origin)) {
 		err = errors.New("the source has changed while the round began")
+	}
+	if err != nil || len(settings.BucketPaths(r.Settings)) == 0 {
+		return err
+	}
+	after, err := w.look(ctx, true) // the snapshot may have waited for mounts, and a bucket's path be another folder's in it
+	if w.disarmed = err == nil && !settings.KeepsBuckets(r.Settings, after.Settings); w.disarmed {
+		r.Settings, _ = settings.Disarm(r.Settings)
 	}
 	return err
 }
@@ -280,7 +299,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
-	s.Versioned = len(settings.LostVersions(r.Settings, "/")) > 0
+	s.Undone, s.Versioned = nil, len(settings.LostVersions(r.Settings, "/")) > 0
 	if s.Size = max(s.Size+r.grown, 0); r.from == 0 {
 		s.Size = int64(s.Last.GetBytes())
 	}

@@ -84,6 +84,10 @@ func TestOlderFilesGetNoRuleThatDeletesThem(t *testing.T) {
 			t.Errorf("the note is %q", note)
 		}
 		inPlace, _ := settings.Disarm(source.settings())
+		must(settings.Add(ctx, source.admin, source.fs, dfs.Ino(source.top), inPlace))
+		if got := string(source.settings()); !strings.Contains(got, rules) {
+			t.Errorf("the present bucket has become %q", got)
+		}
 		must(settings.Apply(ctx, source.admin, source.fs, dfs.Ino(source.top), inPlace))
 		for _, s := range []*testSite{source, target} {
 			if got := string(s.settings()); !strings.Contains(got, "<Status>Disabled<") || !strings.Contains(got, "RestrictPublicBuckets") {
@@ -148,5 +152,67 @@ func TestFailoverOverlooksNoInnerMirrorAndNoTenant(t *testing.T) {
 		source.fails(back, `such as "/t"`)
 		source.order(back, mirrorpb.ControlRequest_ACCEPT)
 		source.now(back)
+	})
+}
+
+func TestOlderFilesGetNoGuestAndNoBucketOfAnotherFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		must(source.fs.MkdirAll(ctx, root, "/top/slot", 0o700))
+		must(source.fs.MkdirAll(ctx, root, "/top/same", 0o700))
+		earlier := target.now(id).Snapshot
+		check(source.fs.Rename(ctx, root, top, "slot", top, "moved", 0))
+		for _, name := range []string{"slot", "same"} {
+			dir := must(source.fs.MkdirAll(ctx, root, "/top/"+name, 0o755))
+			check(source.fs.Sync(ctx))
+			check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				b := &metapb.Bucket{Name: name, Nonce: 1, Settings: map[string][]byte{object.PolicySetting: []byte(`{"Statement":{"Effect":"Allow"}}`)}}
+				_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: uint64(dir.Ino), Bucket: b})
+				return err
+			}))
+		}
+		target.now(id)
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
+		note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note
+		if got := string(target.settings()); strings.Contains(got, "slot") || !strings.Contains(got, "DateEquals") || !strings.HasPrefix(note, "2 settings") {
+			t.Errorf("the settings are %q, with the note %q", got, note)
+		}
+	})
+}
+
+func TestQuotasOfOwnersEndIfARootHasTakenThemOver(t *testing.T) {
+	withMirror(t, func(t *testing.T, s, _ *testSite, _ uint64) {
+		ctx := t.Context()
+		for kind, number := range map[adminpb.Quota_Kind]uint64{adminpb.Quota_USER: 7, adminpb.Quota_GROUP: 8, adminpb.Quota_DEFAULT_USER: 0} {
+			must(callAdmin(ctx, s.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: kind, Number: number, BytesSoft: new(int64(1 << 30))}))
+		}
+		own := must(call(ctx, s.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Follows: true, Path: []byte("/"), Look: true, Settings: true}))
+		for _, successor := range []dfs.Ino{dfs.Ino(s.top), dfs.RootIno} {
+			check(settings.Lift(ctx, s.admin, s.fs, dfs.RootIno, successor, own.Settings))
+			if left := must(callAdmin(ctx, s.site, adminpb.AdminClient.Quotas, &adminpb.QuotasRequest{})).Quotas; (len(left) == 0) != (successor == dfs.RootIno) {
+				t.Errorf("the successor %d leaves %v", successor, left)
+			}
+		}
+	})
+}
+
+func TestMirrorFollowsAChangeToThePolicyOfTheParent(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		for _, s := range []*testSite{source, target} {
+			s.c.AddChunkServer()
+			s.c.WaitHealthy()
+		}
+		source.mkdir("sub")
+		target.now(id)
+		two := must(dfs.Copies(2))
+		for _, at := range []string{"/", "/top", "/top/sub"} {
+			check(source.fs.SetPolicy(t.Context(), root, must(source.fs.Stat(t.Context(), at)).Ino, two))
+		}
+		target.now(id)
+		for _, at := range []string{"/top", "/top/sub"} {
+			if got := must(target.fs.Stat(t.Context(), at)).Layout; got != two {
+				t.Errorf("%s has %v", at, got)
+			}
+		}
 	})
 }

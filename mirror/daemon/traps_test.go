@@ -218,3 +218,27 @@ func TestPromotionInTheFirstRoundOfARejoinSetsTheSettings(t *testing.T) {
 		}
 	})
 }
+
+func TestFullQuotaOfFilesStopsNoMoveAndNoPromotion(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
+		target.now(id)
+		moved := must(target.fs.Lstat(ctx, "/top/d")).Ino
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, FilesMax: new(int64(4))}))
+		check(source.fs.Rename(ctx, root, top, "d", top, "e", 0))
+		check(source.fs.Unlink(ctx, root, top, "small"))
+		must(source.fs.MkdirAll(ctx, root, "/top/new", 0o755))
+		want := source.tree(0)
+		if target.has(target.now(id).Snapshot, want); must(target.fs.Lstat(ctx, "/top/e")).Ino != moved {
+			t.Error("the round has not followed the move")
+		}
+		check(source.fs.Rmdir(ctx, root, top, "new"))
+		for _, name := range []string{"1", "2", "3"} {
+			must(source.fs.MkdirAll(ctx, root, "/top/e/.dfs-work-"+name, 0o700))
+		}
+		target.fails(id, "does not fit a quota")
+		target.promote(id)
+		target.has(0, want)
+	})
+}

@@ -105,7 +105,8 @@ func (w *worker) newestCopy(ctx context.Context) (tree.Source, error) {
 	if i < 0 {
 		return nil, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"}
 	}
-	return w.repo.Read(list[i], ""), nil
+	_, err = w.repo.Survey(ctx) // a new file could share a lost pack of an older backup
+	return w.repo.Read(list[i], ""), err
 }
 
 func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.Source, slowly bool) error {

@@ -57,6 +57,7 @@ type worker struct {
 
 	lostChunks uint64 // of this cluster, when noticeLoss last looked for their files
 	searched   time.Time
+	nextSurvey time.Time // of the repository
 }
 
 func (w *worker) isMirror() bool { return w.copy.Kind == mirrorpb.Copy_MIRROR }

@@ -60,6 +60,9 @@ func isACL(name string) bool { return name == dfs.XattrAccessACL }
 // setRights sets the ACL, owner, mode and mtime.
 func (w *writer) setRights(ctx context.Context, at place, a *dfs.Attr, want *tree.Inode, written bool) (err error) {
 	if a.Flags&dfs.FlagAccessACL != 0 || hasXattr(want.Xattrs, dfs.XattrAccessACL) {
+		if err := w.beforeACL(ctx, a, want); err != nil {
+			return err
+		}
 		if err := w.setXattrs(ctx, at, a.Ino, want.Xattrs, isACL); err != nil {
 			return err
 		}
@@ -73,6 +76,16 @@ func (w *writer) setRights(ctx context.Context, at place, a *dfs.Attr, want *tre
 		}
 	}
 	return nil
+}
+
+// beforeACL keeps a change of the ACL from giving rights to the old owner and group, or those of the old mask to the group.
+func (w *writer) beforeACL(ctx context.Context, a *dfs.Attr, want *tree.Inode) (err error) {
+	if set := difference(a, want, false); set.UID != nil {
+		_, err = w.fs.SetAttr(ctx, root, a.Ino, client.SetAttr{Mode: new(want.Mode & 0o700), UID: set.UID, GID: set.GID})
+	} else if a.Mode&^want.Mode&0o077 != 0 && !hasXattr(want.Xattrs, dfs.XattrAccessACL) {
+		_, err = w.fs.SetAttr(ctx, root, a.Ino, client.SetAttr{Mode: new(a.Mode & want.Mode & 0o7777)})
+	}
+	return err
 }
 
 func difference(a *dfs.Attr, want *tree.Inode, written bool) (set client.SetAttr) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/workfolder"
 	"dfs/mirror/tree"
 )
 
@@ -22,6 +23,9 @@ type area struct {
 	top  *dir
 	work *dir // nil: there is none yet
 }
+
+// worker creates the folders that no record asks for.
+var worker = dfs.Cred{Checked: true, Umask: workfolder.Umask}
 
 // noteName is a symlink in the work folder. It names a file whose protections are lifted for a moment.
 const noteName = "protect"
@@ -151,7 +155,7 @@ func (w *writer) park(ctx context.Context, at place, a *dfs.Attr) error {
 
 func (w *writer) makeWork(ctx context.Context, in *area) (dfs.Ino, error) {
 	if in.work == nil {
-		a, err := w.fs.Mkdir(ctx, root, in.top.attr.Ino, w.workName, 0o700)
+		a, err := w.fs.Mkdir(ctx, worker, in.top.attr.Ino, w.workName, 0)
 		if err != nil {
 			return 0, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/fetch"
 	"dfs/mirror/tree"
 )
 
@@ -129,13 +130,20 @@ func (p *patch) share(ctx context.Context, off, end int64) int64 {
 		return off
 	}
 	defer old.Release()
+	rest := shareRange(ctx, old, p.f, off, end)
+	if rest > off {
+		p.size, p.changed = max(p.size, rest), true
+	}
+	return rest
+}
+
+func shareRange(ctx context.Context, from, to *client.File, off, end int64) int64 {
 	for off < end {
-		n, err := old.CopyRange(ctx, off, p.f, off, end-off)
+		n, err := from.CopyRange(ctx, off, to, off, end-off)
 		if err != nil || n == 0 {
 			break
 		}
 		off += n
-		p.size, p.changed = max(p.size, off), true
 	}
 	return off
 }
@@ -188,7 +196,7 @@ func (p *patch) copy(ctx context.Context, off int64, n int) error {
 	if err := p.r.Content.ReadAt(ctx, w.theirs, off); err != nil {
 		return err
 	}
-	has, err := p.readOurs(ctx, off, n)
+	has, err := p.readOurs(fetch.Hasty(ctx), off, n)
 	if errors.Is(err, dfs.EIO) { // the cluster has lost them, and the source has not
 		has, err = 0, nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/workfolder"
 	"dfs/mirror/tree"
 )
 
@@ -20,8 +21,17 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	} else {
 		err = w.placeDir(ctx, d)
 	}
-	if err != nil {
+	if w.Shrink && !r.InBase && errors.Is(err, dfs.EDQUOT) { // if anything was to move into it, the next Write fails with ErrBase
+		w.refused = 1
+		return nil
+	} else if err != nil {
 		return err
+	}
+	if at.in != nil && w.Fills != nil {
+		if err := w.Fills(r, &d.attr); err != nil {
+			w.refused = 1
+			return w.orLose(at, err)
+		}
 	}
 	if at.in == nil || d.attr.Area == d.attr.Ino {
 		d.area = &area{top: d}
@@ -50,11 +60,8 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	return w.setPolicy(ctx, d)
 }
 
-// unfinishedMode closes a new folder until the records leave it. The sticky bit only tells it from one that root has closed.
-const unfinishedMode = 0o1700
-
 // Unfinished reports whether Write has created a folder, and has not given it its attributes yet.
-func Unfinished(a *dfs.Attr) bool { return a.UID == 0 && a.Mode&^setID == dfs.TypeDir|unfinishedMode }
+func Unfinished(a *dfs.Attr) bool { return workfolder.Unfinished(a) }
 
 func (w *writer) findTop(ctx context.Context, d *dir) (err error) {
 	switch d.attr, err = w.fs.GetAttr(ctx, w.top); {
@@ -84,22 +91,38 @@ func (w *writer) placeDir(ctx context.Context, d *dir) (err error) {
 	if d.record.InBase {
 		return w.moveDir(ctx, d)
 	}
-	if other := !w.based && w.Shares != 0 && d.attr.Ino != dfs.Ino(d.record.ID); d.attr.IsDir() && !other { // which may be another tenant's
-		if old, err := w.asInBase(ctx, d.place, d.attr.Ino); !old || err != nil {
+	other := !w.based && w.Shares != 0 && d.attr.Ino != dfs.Ino(d.record.ID) || w.Recreated != nil && w.Recreated(d.record)
+	if d.attr.IsDir() && !other { // which may be another tenant's
+		if old, err := w.asInBase(ctx, d.place, d.attr.Ino); err != nil {
 			return err
+		} else if !old {
+			return w.renewDir(ctx, d)
 		}
 	}
 	if w.skipping() {
 		return tree.ErrBase
 	}
-	if err := w.free(ctx, d.place, &d.attr); err != nil {
+	at := d.place
+	if w.DeleteLast && HoldsData(&d.attr) {
+		at, d.draft, d.waits = at.staged(), true, true
+		w.swapLast(d.place, func() error { return w.nameDir(ctx, d) })
+		if d.attr, err = w.lookup(ctx, at); err != nil || Unfinished(&d.attr) {
+			return err
+		}
+	}
+	if err := w.free(ctx, at, &d.attr); err != nil {
 		return err
 	}
-	d.attr, err = w.fs.Mkdir(ctx, root, d.in.attr.Ino, d.name, unfinishedMode)
-	if err == nil && d.attr.Flags&dfs.FlagDefaultACL != 0 { // with it, each new file would cost calls to the leader
-		err = w.fs.RemoveXattr(ctx, root, d.attr.Ino, dfs.XattrDefaultACL)
-	}
+	d.attr, err = w.mkdir(ctx, root, at)
 	return err
+}
+
+func (w *writer) mkdir(ctx context.Context, cred dfs.Cred, at place) (dfs.Attr, error) {
+	a, err := w.fs.Mkdir(ctx, cred, at.in.attr.Ino, at.name, workfolder.UnfinishedMode)
+	if err == nil && a.Flags&dfs.FlagDefaultACL != 0 { // with it, each new file would cost calls to the leader
+		err = w.fs.RemoveXattr(ctx, root, a.Ino, dfs.XattrDefaultACL)
+	}
+	return a, err
 }
 
 // open prepares a folder for changes.
@@ -138,7 +161,7 @@ func (w *writer) setPolicy(ctx context.Context, d *dir) error {
 		return err
 	case own && want == d.attr.Layout:
 		return nil
-	case want == 0 && (!own || d.in == nil || d.attr.Layout == d.in.attr.Layout):
+	case want == 0 && (d.in == nil || d.attr.Layout == d.in.attr.Layout):
 		return nil
 	case want == 0:
 		want = d.in.attr.Layout
@@ -156,6 +179,9 @@ func (w *writer) setPolicy(ctx context.Context, d *dir) error {
 }
 
 func (w *writer) leave(ctx context.Context, d *dir) error {
+	if d.draft && !d.waits { // it has not got its name, and the sweep of its parent takes it
+		return w.calls.Wait()
+	}
 	if w.Delete && !d.empty && !d.waits {
 		slices.Sort(d.names)
 		switch kept, err := w.sweep(ctx, d); {
@@ -203,7 +229,7 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 		if _, mentioned := slices.BinarySearch(d.names, maphash.String(w.seed, e.Name)); mentioned {
 			return nil
 		}
-		if !IsStaged(e.Name) && (w.DeleteLast || w.Keep != nil && w.Keep(at.path(), &e.Attr)) {
+		if !d.draft && !at.isStaged() && (w.DeleteLast || w.Keep != nil && w.Keep(at.path(), &e.Attr)) {
 			kept = true
 			return nil
 		}
@@ -221,7 +247,7 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 	return kept, err
 }
 
-var errKept = errors.New("a folder with files has this name in the target")
+var errKept = fmt.Errorf("%w: what has this name in the target has to stay", ErrSkip)
 
 // remove removes a name with all below it.
 func (w *writer) remove(ctx context.Context, at place, a *dfs.Attr) error {
@@ -236,7 +262,8 @@ func (w *writer) remove(ctx context.Context, at place, a *dfs.Attr) error {
 	if err := w.unprotect(ctx, a); err != nil {
 		return err
 	}
-	switch kept, err := w.sweep(ctx, &dir{place: at, attr: *a, area: at.in.area}); {
+	draft := at.in.draft || at.isStaged() && Unfinished(a) // any user can give a folder such a name
+	switch kept, err := w.sweep(ctx, &dir{place: at, attr: *a, area: at.in.area, draft: draft}); {
 	case err != nil:
 		return err
 	case kept:

@@ -77,11 +77,20 @@ func (w *writer) noteLink(r *tree.Record, a *dfs.Attr) {
 
 func (w *writer) putWhole(ctx context.Context, at place, r *tree.Record, old *dfs.Attr) error {
 	_, taken := w.taken[old.Ino]
-	switch {
+	switch doubted, err := w.doubts(ctx, at, old, r); {
+	case err != nil:
+		return err
+	case doubted && w.Shrink:
+		return w.free(ctx, at, old)
 	case !w.Compare || taken || old.Type() != r.Type() || old.Nlink > 1 && r.Links <= 1:
 	case old.IsFile() && old.Nlink == 1 && w.Staging == nil:
+		if doubted {
+			if err := w.renewFile(ctx, at, old); err != nil {
+				return err
+			}
+		}
 		return w.update(ctx, at, old, r)
-	default:
+	case !doubted:
 		if kept, err := w.keepIfSame(ctx, at, old, r); kept || err != nil {
 			return err
 		}
@@ -106,6 +115,11 @@ func (w *writer) keepIfSame(ctx context.Context, at place, a *dfs.Attr, r *tree.
 	right, err := SameAttributes(ctx, w.fs, a, &r.Inode)
 	if err != nil || !right && a.Nlink > 1 {
 		return false, err
+	}
+	if w.Guard && !right {
+		if held, err := MayBeHeld(ctx, w.fs, a, &r.Inode); held || err != nil {
+			return false, err
+		}
 	}
 	if w.Staging == nil || !w.Staging.Known(r, a) {
 		if same, err := w.sameContent(ctx, a, r); !same {

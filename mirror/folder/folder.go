@@ -28,7 +28,7 @@ import (
 
 // Options says how to write. Each function may be nil. Paths are relative to the top, which is ".".
 type Options struct {
-	Base     dfs.Ino     // the top in the snapshot that InBase refers to; 0: there is none
+	Base     dfs.Ino     // the top in the snapshot that InBase and Stayed refer to; 0: there is none
 	Policies bool        // set the storage policies of folders
 	Classes  dfs.Classes // of the cluster that those policies are from
 	Shares   dfs.Ino     // the records are of the snapshot of this inode, whose bytes need no space again; 0: of another place
@@ -43,10 +43,20 @@ type Options struct {
 	Compare bool                                // read a file that exists, and write only the bytes that differ
 	Staging *Staging                            // change no bytes under a final name
 
+	// Renew gives new inodes to the names that may be other files or folders by now: see renew.go. It is not for Staging.
+	Renew bool
+	// Stayed tells Renew that a name in the source's folder with some ID leads to the same inode as when Base was its copy.
+	Stayed func(folder uint64, name string) bool
 	// HidePast closes a folder before its removal, for a source that may only have moved it.
 	HidePast bool
+	// Fills is asked before a folder below the top gets names. After an ErrSkip it stays as it is. It needs Staging.
+	Fills func(*tree.Record, *dfs.Attr) error
+	// Recreated reports that the folder which has the name of a record is to be replaced as a whole. It needs DeleteLast.
+	Recreated func(*tree.Record) bool
 	// DeleteLast has Delete ask Keep only when all files are durable and checked. It needs Staging.
 	DeleteLast bool
+	// Replaces is asked at that time whether an inode that HoldsData may give its name to one of another type, or a Recreated one.
+	Replaces func(path string) bool
 
 	// Checkpoint is called every few seconds with a position up to which all is durable.
 	Checkpoint func(Position) error
@@ -101,7 +111,7 @@ func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, 
 	}
 	if err == nil && w.DeleteLast {
 		err = w.sync(ctx, 0)
-		w.DeleteLast = false
+		w.DeleteLast, w.last = false, append(w.swaps, w.last...)
 	}
 	for i := 0; err == nil && i < len(w.last); i++ {
 		err = w.last[i]()
@@ -133,6 +143,7 @@ type writer struct {
 	staged    []File
 	afterSync []func() error
 	last      []func() error // after all records
+	swaps     []func() error // before those: see swapLast
 	calls     errgroup.Group
 	lostMu    sync.Mutex
 
@@ -142,15 +153,17 @@ type writer struct {
 // dir is a folder that has been entered.
 type dir struct {
 	place
-	record *tree.Record
-	attr   dfs.Attr // as it was then
-	base   dfs.Ino  // the same folder in the snapshot; 0: it is new
-	area   *area
-	narrow *tree.Inode // its present rights, if those of the record would give its old files new readers
-	keeps  bool        // a name in or below it has stayed as it was, against the records
-	waits  bool        // for Options.DeleteLast: a name in or below it may have to go
-	empty  bool        // it had no names
-	names  []uint64    // for Delete: hashes of the names that have a record
+	record  *tree.Record
+	attr    dfs.Attr // as it was then
+	base    dfs.Ino  // the same folder in the snapshot; 0: it is new
+	area    *area
+	narrow  *tree.Inode // its present rights, if those of the record would give its old files new readers
+	doubted bool        // for Options.Renew: it may have been the copy of another folder
+	keeps   bool        // a name in or below it has stayed as it was, against the records
+	waits   bool        // for Options.DeleteLast: a name in or below it may have to go
+	draft   bool        // it has a temporary name, or goes with a folder that has one
+	empty   bool        // it had no names
+	names   []uint64    // for Delete: hashes of the names that have a record
 }
 
 // place is a name in a folder. The top has neither.
@@ -215,7 +228,8 @@ func (w *writer) apply(ctx context.Context, r *tree.Record) error {
 		return w.whenNamed(func() error { return d.wrap(w.leave(ctx, d)) })
 	case r.Kind == tree.Remove:
 		return at.wrap(w.applyRemove(ctx, at))
-	case r.Name == dfs.SnapshotsLongName || r.Name == dfs.TrashLongName: // a real entry would hide the history
+	case r.Name == dfs.SnapshotsLongName || r.Name == dfs.TrashLongName, // a real entry would hide the history
+		w.Staging != nil && at.isStaged():
 		if r.Kind == tree.Enter {
 			w.refused = 1
 		}

@@ -170,7 +170,7 @@ func TestFolderFollowsARandomTreeThroughKills(t *testing.T) {
 			withTarget(t, func(x *target) {
 				rng, n := rand.New(rand.NewPCG(seed, 0)), folderOf(1, map[string]*node{})
 				for round := range 9 {
-					base, o := n.clone(map[*node]*node{}), Options{Delete: true, Compare: round != 8, SyncEvery: 2 * time.Millisecond}
+					base, o := n.clone(map[*node]*node{}), Options{Delete: true, Compare: round != 8, Renew: true, SyncEvery: 2 * time.Millisecond}
 					for range 30 {
 						n.change(rng)
 					}
@@ -190,6 +190,9 @@ func TestFolderFollowsARandomTreeThroughKills(t *testing.T) {
 					}
 					x.equals(fmt.Sprint("round ", round), n)
 					if o.Resume = (Position{}); round%2 == 1 {
+						if base == nil {
+							o.Base, o.Stayed = x.snapshot(), func(uint64, string) bool { return true }
+						}
 						s, err := Write(x.Context(), x.fs, x.top, source, o)
 						x.ok(err)
 						if x.equals(fmt.Sprint("again, round ", round), n); base == nil && s != (Stats{}) {
@@ -343,5 +346,18 @@ func FuzzRecords(f *testing.F) {
 				x.Errorf("outside: %s, was %s", others(), before)
 			}
 		})
+	})
+}
+
+func TestACLNeverMeetsTheOldGroup(t *testing.T) {
+	withTarget(t, func(x *target) {
+		f := fileOf(2, 2)
+		n := folderOf(1, map[string]*node{"a": f})
+		must(x.write(Options{}, n.records(nil)...))
+		f.GID, f.Xattrs = 8, []tree.Xattr{{Name: dfs.XattrAccessACL, Value: []byte("stops the write here")}}
+		_, err := x.write(Options{Compare: true, Staging: trusting()}, n.records(nil)...)
+		if a := x.stat("/top/a"); err == nil || a.GID != 8 || a.Mode&0o077 != 0 {
+			x.Errorf("group %d, mode %o, %v", a.GID, a.Mode, err)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -19,19 +20,27 @@ func (w *writer) shut(ctx context.Context, a *dfs.Attr, want *tree.Inode, moves 
 	if isShut(a) || !a.IsDir() && !a.IsFile() {
 		return nil
 	}
-	set := difference(a, want, false)
-	if !moves && set.UID == nil && set.Mode == nil {
-		if a.Flags&dfs.FlagAccessACL == 0 && !hasXattr(want.Xattrs, dfs.XattrAccessACL) {
-			return nil
-		}
-		if surplus, lacking, err := compareXattrs(ctx, w.fs, a.Ino, want.Xattrs, isACL); err != nil || len(surplus)+len(lacking) == 0 {
+	if !moves {
+		if same, err := w.sameRights(ctx, a, want); same || err != nil {
 			return err
 		}
 	}
+	set := difference(a, want, false)
 	if err = w.unprotect(ctx, a); err == nil {
 		*a, err = w.fs.SetAttr(ctx, root, a.Ino, client.SetAttr{Mode: new(uint32), UID: set.UID, GID: set.GID})
 	}
 	return err
+}
+
+// sameRights compares owner, mode and ACL.
+func (w *writer) sameRights(ctx context.Context, a *dfs.Attr, want *tree.Inode) (bool, error) {
+	if set := difference(a, want, false); set.UID != nil || set.Mode != nil {
+		return false, nil
+	} else if a.Flags&dfs.FlagAccessACL == 0 && !hasXattr(want.Xattrs, dfs.XattrAccessACL) {
+		return true, nil
+	}
+	surplus, lacking, err := compareXattrs(ctx, w.fs, a.Ino, want.Xattrs, isACL)
+	return len(surplus)+len(lacking) == 0, err
 }
 
 func isShut(a *dfs.Attr) bool { return a.Mode&0o7777 == 0 }
@@ -95,15 +104,34 @@ func GateOf(in *tree.Inode) access.Gate {
 	return g
 }
 
-// NewReader names somebody who cannot enter or list a folder, and could with the permissions of a record; empty if there is nobody.
-func NewReader(ctx context.Context, fs *client.FS, folder *dfs.Attr, want *tree.Inode) (_ string, err error) {
-	today, inside := access.Gate{Attr: *folder}, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}
-	if today.Flags&dfs.FlagAccessACL != 0 {
-		if today.ACL, err = fs.GetXattr(ctx, root, today.Ino, dfs.XattrAccessACL); err != nil {
-			return "", err
-		}
+// GateAt returns the permissions of an inode.
+func GateAt(ctx context.Context, fs *client.FS, a *dfs.Attr) (g access.Gate, err error) {
+	if g.Attr = *a; a.Flags&dfs.FlagAccessACL != 0 {
+		g.ACL, err = fs.GetXattr(ctx, root, a.Ino, dfs.XattrAccessACL)
 	}
-	who := access.NewReader([]access.Gate{today}, []access.Gate{GateOf(want)}, inside)
+	return g, err
+}
+
+// MayBeHeld reports whether somebody may have a file open with a right that its record takes away. Equal bytes do not show
+// that it is the same file, and that user would share all later ones.
+func MayBeHeld(ctx context.Context, fs *client.FS, a *dfs.Attr, want *tree.Inode) (bool, error) {
+	today, err := GateAt(ctx, fs, a)
+	otherUsers := a.GID != want.GID || !bytes.Equal(today.ACL, GateOf(want).ACL)
+	return a.UID != want.UID && a.UID != 0 || a.Mode&^want.Mode&0o066 != 0 || otherUsers && a.Mode&0o066 != 0, err
+}
+
+// OnlyIn names somebody who can enter the first of two folders, and not the second; empty if there is nobody.
+func OnlyIn(first, second access.Gate) string {
+	return access.NewReader([]access.Gate{second}, []access.Gate{first}, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}})
+}
+
+// NewReader names somebody who cannot enter or list a folder, and could with the permissions of a record; empty if there is nobody.
+func NewReader(ctx context.Context, fs *client.FS, folder *dfs.Attr, want *tree.Inode) (string, error) {
+	today, err := GateAt(ctx, fs, folder)
+	if err != nil {
+		return "", err
+	}
+	who := OnlyIn(GateOf(want), today)
 	if lists := want.Mode & (want.Mode << 2) & 0o044; who == "" && lists&^today.Mode != 0 { // its names may be the secret
 		who = "those who cannot list it"
 	}

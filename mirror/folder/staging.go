@@ -3,12 +3,11 @@ package folder
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"strings"
+	"fmt"
 
 	"dfs"
+	"dfs/internal/workfolder"
 	"dfs/mirror/tree"
 )
 
@@ -33,21 +32,13 @@ type File struct {
 // ErrSkip is for the errors of a content. With Staging the name then stays as it is, and Options.Lost hears the error.
 var ErrSkip = errors.New("not copied")
 
-const (
-	stagedPrefix    = ".dfs-part-"
-	stagedHashBytes = 10
-	stagedMax       = 4096 // names that wait for one sync
-)
+const stagedMax = 4096 // names that wait for one sync
 
-// IsStaged reports whether a name is a temporary one.
-func IsStaged(name string) bool {
-	return len(name) == len(stagedPrefix)+2*stagedHashBytes && strings.HasPrefix(name, stagedPrefix)
-}
+func (p place) isStaged() bool { return p.in != nil && workfolder.IsStaged(p.in.attr.Ino, p.name) }
 
 // staged returns the temporary name. It is in the same folder, which gives a file its policy and its subvolume.
 func (p place) staged() place {
-	sum := sha256.Sum256([]byte(p.name))
-	return place{p.in, stagedPrefix + hex.EncodeToString(sum[:stagedHashBytes])}
+	return place{p.in, workfolder.Staged(p.in.attr.Ino, p.name)}
 }
 
 // whenNamed runs a step when all earlier files have their names.
@@ -120,10 +111,16 @@ func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint
 	if err != nil {
 		return err
 	}
-	if old.IsDir() && w.DeleteLast {
-		w.postpone(at, func() error {
+	a := old
+	if w.DeleteLast && (old.IsDir() || old.IsFile()) {
+		if a, err = w.fs.GetAttr(ctx, ino); err != nil {
+			return err
+		}
+	}
+	if a.Type() != old.Type() {
+		w.swapLast(at, func() error {
 			if err := w.clearFolder(ctx, at); err != nil {
-				return w.orLose(at, err) // the sweep of its folder takes the temporary name
+				return err
 			}
 			return w.nameProtected(ctx, at, ino, flags)
 		})
@@ -136,6 +133,38 @@ func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint
 		return err
 	}
 	return w.protect(ctx, at, ino, flags)
+}
+
+// HoldsData reports whether an inode may be, or contain, the last copy of a file.
+func HoldsData(a *dfs.Attr) bool { return a.IsFile() || a.IsDir() && a.Size > 0 }
+
+// swapLast changes the type of a name when all files are durable. That is before all other removals, so that a failure can
+// stop those. The sweep of the folder then takes the temporary name.
+func (w *writer) swapLast(at place, swap func() error) {
+	at.in.waits = true
+	w.swaps = append(w.swaps, func() error {
+		err := errKept
+		if w.Replaces == nil || w.Replaces(at.path()) {
+			err = swap()
+		}
+		return at.wrap(w.orLose(at, err))
+	})
+}
+
+// nameDir exchanges a whole folder with what has its name, so that no kill and no refusal leaves neither.
+func (w *writer) nameDir(ctx context.Context, d *dir) error {
+	old, err := w.lookup(ctx, d.place)
+	if err != nil {
+		return err
+	}
+	err = w.unprotected(ctx, d.in.area, &old, true, func() error {
+		return w.fs.Rename(ctx, root, d.in.attr.Ino, d.staged().name, d.in.attr.Ino, d.name, dfs.RenameExchange)
+	})
+	if _, refused := errors.AsType[dfs.Errno](err); refused { // as in a bucket with versions
+		return fmt.Errorf("%w: move what has this name in the target away: %v", ErrSkip, err)
+	}
+	d.draft = err != nil
+	return err
 }
 
 // publish follows a sync.

@@ -101,6 +101,8 @@ func (b *bucket) nameOldVersions(ctx context.Context) {
 	}
 	if old > 0 {
 		b.lose(".", fmt.Errorf("%s of objects", text.Count(old, "old version")))
+	} else if err != nil && versioning.Status != "" {
+		b.lose(".", fmt.Errorf("any old versions of objects: %w", err))
 	} else if err != nil {
 		b.note("old versions are not imported, and the bucket does not say whether it has any: %v", b.location().Explain(err))
 	}

@@ -108,7 +108,8 @@ func namesObjects(r *rig) {
 	must(r.fs.SetAttr(r.Context(), root, r.stat("a.e").Ino, client.SetAttr{Mode: new(uint32(0o600))}))
 	r.spec.DryRun, r.spec.Delete = false, false
 	r.serve(map[string]string{"a.e/x": "x", "empty": "x"})
-	r.run("empty")
+	r.run()
+	r.is(r.read(".s3-f-empty"), "x")
 	r.is([]any{r.read(".s3-f-a.e"), r.stat(".s3-f-a.e").Mode & 0o777}, []any{"a.e", 0o600})
 	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("/a")}
 	r.serve(map[string]string{"a.e": "new"})

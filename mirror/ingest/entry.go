@@ -37,6 +37,12 @@ type entry struct {
 	err   error    // why it is left out
 	lacks []error  // what its record lacks
 
+	// Of a folder.
+	identity  string // no other folder of the source has had it; empty: nothing shows that
+	mounted   bool   // it is a mount point below the top
+	recreated bool   // Delete replaces old as a whole
+	shutsOut  string // somebody who could enter old, or a folder above it, and whom the source keeps out there
+
 	file    file
 	version string // changes with the bytes of the source; empty: nothing shows that
 	device  uint64
@@ -63,7 +69,7 @@ type file interface {
 func (j *job) newEntry(in *entry, kind tree.Kind, name string) *entry {
 	e := &entry{Record: tree.Record{Kind: kind, Name: name}, job: j, in: in}
 	e.Content = e
-	if folder.IsStaged(name) || name == dfs.SnapshotsLongName || name == dfs.TrashLongName {
+	if name == dfs.SnapshotsLongName || name == dfs.TrashLongName {
 		e.Kind, e.err = tree.Put, errors.New("dfs reserves this name")
 	} else if len(name) > dfs.NameMax { // SMB counts characters, not bytes
 		e.Kind, e.err = tree.Put, dfs.ENAMETOOLONG

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,7 +28,6 @@ import (
 	"dfs/mirror/folder"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
-	"dfs/object"
 )
 
 const (
@@ -56,16 +54,22 @@ type job struct {
 	top      dfs.Attr // while names are missing, the last folder on the way
 	topACL   []byte
 	missing  []string
+	madeTop  bool
+	sourceID string // within which the identities of folders count
 	policies bool
-	classes  dfs.Classes // of the source
-	backup   string      // of a restore: its id
+	classes  dfs.Classes   // of the source
+	backup   string        // of a restore: its id
+	ownIDs   bool          // the source has the inode numbers of this cluster
+	above    []access.Gate // of a restore: the folders above the original, as they were
 	manifest *manifest
 	limiter  pace.Limiter
 	seed     maphash.Seed
 	buffers  buffers
 
 	going   []string    // the last name that was counted as removed, and such folders above it
-	private bool        // a folder above the source keeps some users out
+	mixed   bool        // a name that the source lacks has stayed
+	private bool        // a folder above the source keeps some users out, and none at or above the target does
+	keeper  uint32      // who owns the target then
 	unsure  atomic.Bool // a file was not copied, and the target may have its last good copy under any name
 
 	mu       sync.Mutex
@@ -82,8 +86,6 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 	open := openLocal
 	if j.fromBucket() {
 		open = openBucket
-	} else {
-		j.private = isBelowClosed(string(j.Source)) && !j.targetIsClosed(ctx)
 	}
 	from, err := open(ctx, j)
 	if err == nil {
@@ -100,6 +102,7 @@ func newJob(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 	if _, err := folder.ClusterMap(ctx, fs); err != nil { // it names the cluster for the manifest
 		return nil, err
 	}
+	j.manifest = newManifest(string(j.Manifest), fs.ClusterMap().Cluster)
 	return j, j.findTarget(ctx)
 }
 
@@ -115,10 +118,10 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		j.tell(transfer.Event{Asks: true})
 		return nil
 	}
-	if j.manifest, err = openManifest(string(j.Manifest), j.fs.ClusterMap().Cluster, j.DryRun); err != nil {
-		return err
-	}
 	defer func() {
+		if errors.Is(err, dfs.EROFS) {
+			err = fmt.Errorf("%w: the certificate is read-only, or the target overlaps a mirror or a demoted source: see 'dfs mirror list'", err)
+		}
 		if err := j.manifest.close(); err != nil {
 			j.note("the manifest is incomplete, so the next run compares more files: %v", err)
 		}
@@ -127,6 +130,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	if j.DryRun {
 		defer j.showProgress(ctx, from)()
 		return j.source(from)(ctx, (&plan{job: j, keep: keep}).take)
+	}
+	if err := j.manifest.create(); err != nil {
+		return err
 	}
 	lock, err := j.claimTarget(ctx)
 	if err != nil {
@@ -142,8 +148,17 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
 		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders, HidePast: j.backup == "" && !j.fromBucket(),
 		Delete: true, DeleteLast: j.Delete, Keep: keep, // each job removes the temporary files of a killed one
-		Staging: &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
-		Lost:    func(path string, err error) error { j.lose(path, err); return nil },
+		Replaces: func(at string) bool { return !j.unsure.Load() && !from.spares(ctx, at) },
+		Fills: func(r *tree.Record, a *dfs.Attr) error { // it may be newer than the look of mayReplace
+			if err := j.mayFill(ctx, entryOf(r), a); err != nil {
+				return fmt.Errorf("%w: %w", folder.ErrSkip, err)
+			}
+			j.noteCopy(entryOf(r), a)
+			return nil
+		},
+		Recreated: func(r *tree.Record) bool { return entryOf(r).recreated },
+		Staging:   &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
+		Lost:      func(path string, err error) error { j.lose(path, err); return nil },
 	})
 	if err == nil && j.policies {
 		j.manifest.add("done", owed)
@@ -162,8 +177,8 @@ func (j *job) source(from origin) tree.Source {
 				}
 				return nil
 			}
-			if e.err == nil && e.old.Flags&access.Protections != 0 && e.Protections == 0 { // else the flag may be from an earlier job
-				if e.err = errProtected; e.Kind == tree.Enter {
+			if e.err == nil {
+				if e.err = j.mayReplace(ctx, from, e); e.err != nil && e.Kind == tree.Enter {
 					barred = e
 				}
 			}
@@ -179,12 +194,13 @@ func (j *job) source(from origin) tree.Source {
 			case e.in == nil:
 				held = e
 				return nil
-			case held != nil && e.Kind == tree.Leave && j.Delete && held.old.Size > 0:
+			case held != nil && e.Kind == tree.Leave && j.Delete && held.old.Size > 0 && !j.unsure.Load():
 				return cli.Refusedf("%s has nothing to copy, so --delete would empty the target: is it the right place, and is it mounted?", j.Source)
 			case held != nil:
 				if err := sink(ctx, &held.Record); err != nil {
 					return err
 				}
+				j.noteCopy(held, &j.top)
 				held = nil
 			}
 			err := sink(ctx, &e.Record)
@@ -222,24 +238,6 @@ func (j *job) excludesAbove(below string) bool {
 	return false
 }
 
-// keeps decides about a name that only the target has.
-func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
-	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
-	stays := !j.Delete || j.unsure.Load() || j.excludes(at) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
-	if !stays && a.Flags&access.Protections != 0 {
-		j.lose(at, fmt.Errorf("not removed: %w", errProtected))
-		stays = true
-	}
-	if stays {
-		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
-		j.going = nil
-		return true
-	}
-	j.going = append(j.going, at)
-	j.advance(func(p *transfer.Progress) { p.Removed++ })
-	return false
-}
-
 // pace waits until the rate allows a read from the source.
 func (j *job) pace(ctx context.Context, n int) (err error) {
 	if j.Rate > 0 {
@@ -262,7 +260,7 @@ func (j *job) note(format string, args ...any) {
 func (j *job) lose(path string, err error) {
 	j.tell(transfer.Event{Lost: &transfer.Item{Path: []byte(path), Text: err.Error()}})
 	if errors.Is(err, folder.ErrSkip) && !j.unsure.Swap(true) && j.Delete {
-		j.note("--delete removes nothing, because the target may have the last good copy of that under another name: mend the source, or save that copy and use --exclude")
+		j.note("--delete removes nothing, because the target may have the last good copy of that under another name: mend that, or save that copy and use --exclude")
 	}
 }
 

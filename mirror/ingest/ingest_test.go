@@ -16,16 +16,21 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/access"
 	"dfs/internal/cli"
+	"dfs/internal/exclude"
 	"dfs/internal/transfer"
+	"dfs/internal/workfolder"
 	"dfs/mirror/folder"
 	"dfs/mirror/restic"
+	"dfs/mirror/settings"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
 	"dfs/test/cluster"
 )
 
@@ -52,11 +57,16 @@ func TestJobs(t *testing.T) {
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
 		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
-		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile,
-		"opensNoLeftover":          opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
+		"changesATypeLast": changesATypeLast, "deletesNothingForANameThatIsTaken": deletesNothingForANameThatIsTaken, "restoresForNoNewReader": restoresForNoNewReader,
+		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile, "fillsNoFolderOfAStranger": fillsNoFolderOfAStranger, "sparesWhatWasExcluded": sparesWhatWasExcluded,
+		"replacesARecreatedFolder": replacesARecreatedFolder, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
+		"standsInForAPrivateParent": standsInForAPrivateParent, "sparesWhatTheBackupNeverHad": sparesWhatTheBackupNeverHad,
+		"sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
+		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
+			must(0, os.Chmod(filepath.Dir(dir), 0o755))
 			test(&rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to/" + name), Manifest: []byte(t.TempDir()), Confirmed: true}})
 		})
 	}
@@ -220,7 +230,7 @@ func goesOnWithinAFile(r *rig) {
 	s.cuts.Store(bodyTries)
 	r.is(errors.Is(r.try(), store.ErrUnreachable), true)
 	part := r.stat("d/" + r.names("d")[0])
-	r.is([]any{folder.IsStaged(r.names("d")[0]), part.Size}, []any{true, 4 << 20})
+	r.is([]any{workfolder.IsStaged(r.stat("d").Ino, r.names("d")[0]), part.Size}, []any{true, 4 << 20})
 	s.cuts.Store(bodyTries - 1)
 	r.run()
 	r.is([]any{r.names("d"), r.stat("d/f").Ino == part.Ino, r.read("d/f") == s.objects["d/f"]}, "[[f] true true]")
@@ -248,9 +258,16 @@ func namesNoWrongCopy(r *rig) {
 	})
 	r.is(errors.Is(err, errDiffers), true)
 	r.is(slices.Contains(r.names(""), "f"), false)
+	part := r.names("")[0]
 	r.sh("mv f g")
 	r.run()
 	r.is(r.names(""), "[g]")
+
+	r.sh("mkdir d; touch " + part + " d/" + part) // in another folder it is a usual name
+	r.run(part)
+	r.sh("rm " + part + " d/" + part)
+	r.run()
+	r.is(r.names("d"), []string{part})
 }
 
 // forging lets the hash of the source differ from the bytes that are written.
@@ -311,10 +328,10 @@ func restores(r *rig) {
 		r.is(err, nil)
 	}
 	r.spec.Password, r.spec.At, r.spec.Exclude = []byte("pw"), time.Unix(15, 0), [][]byte{[]byte("/cache")}
-	granted, vacant := false, [][]byte(nil)
+	grants := &mirrorpb.GrantsReply{}
 	restore := func() (Restored, error) {
-		return Restore(r.Context(), r.fs, r.spec, func(dfs.Ino, time.Time) (func(*dfs.Attr) bool, [][]byte, error) {
-			return func(*dfs.Attr) bool { return granted }, vacant, nil
+		return Restore(r.Context(), r.fs, r.spec, func(dfs.Ino, time.Time) (settings.Grants, error) {
+			return settings.Grants{Reply: grants}, nil
 		}, r.listen())
 	}
 	done := must(restore())
@@ -366,16 +383,16 @@ func restores(r *rig) {
 	for _, refusal := range []string{"its present files to group 0", "another folder than in the backup"} {
 		_, err := restore()
 		r.is([]any{strings.Contains(fmt.Sprint(err), refusal), r.stat("cache").Mode & 0o777}, []any{true, 0o700})
-		granted = true
+		grants.Folders = []uint64{uint64(r.stat("cache").Ino)}
 	}
-	vacant = [][]byte{[]byte("/cache")}
+	grants.Vacant = [][]byte{[]byte("/cache")}
 	_, err = restore()
 	r.is(strings.Contains(fmt.Sprint(err), "a newer S3 key"), true)
 	r.spec.NewReaders = true
 	must(restore())
 	r.is(r.stat("cache").Mode&0o777, 0o750)
 
-	r.spec.Only, r.spec.Path = []byte("cache"), []byte("/open")
+	r.spec.Only, r.spec.Path, r.spec.NewReaders = []byte("cache"), []byte("/open"), false
 	must(r.fs.MkdirAll(r.Context(), root, "/open", 0o755))
 	must(restore())
 	r.is(r.stat("").Mode&0o777, 0o700) // as the folder above it has kept others out
@@ -525,4 +542,117 @@ func sparesWhatMovesMeanwhile(r *rig) {
 	r.sh("sleep 0.05; rm busy/f") // after a tick of the file system's clock
 	r.is(j.run(r.Context(), from), nil)
 	r.is([]any{r.lost, r.names("busy"), r.names("calm")}, "[[busy/f] [f] []]")
+}
+
+func changesATypeLast(r *rig) {
+	r.sh("printf 1 >a; printf 2 >b")
+	r.run()
+	r.sh("mv a x; mkdir -p a/sub; mv x a/sub; touch a/sub/empty; mv b c; ln -s c b")
+	r.run("a", "b")
+	r.spec.Delete = true
+	r.is(r.tryWith(rot), nil)
+	r.is([]any{r.names(""), r.read("a"), r.stat("b").Mode & dfs.TypeMask}, []any{"[a b c]", 1, dfs.TypeFile})
+	r.is(r.tryWith(func(e *entry) {
+		if e.Kind == tree.Leave && e.in.in == nil {
+			e.err = context.Canceled
+		}
+	}), context.Canceled)
+	r.is(r.read("a"), 1)
+	r.run()
+	r.is([]any{r.names(""), r.names("a/sub"), r.read("a/sub/x")}, "[[a b c] [empty x] 1]")
+	r.spec.DryRun = true
+	r.run()
+	r.is(r.planned, "[]")
+}
+
+func deletesNothingForANameThatIsTaken(r *rig) {
+	r.sh("mkdir d; touch old d/f d/k.tmp")
+	r.run()
+	r.sh("rm -r d; mv old d")
+	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("*.tmp")}
+	r.run("d")
+	r.is([]any{r.names(""), r.names("d")}, "[[d old] [f k.tmp]]")
+	r.serve(map[string]string{"d": "x", "d/k.tmp": "x"})
+	for range 2 {
+		r.run()
+		r.is([]any{r.names(""), r.names("d")}, "[[.s3-f-d d] [k.tmp]]")
+	}
+}
+
+func restoresForNoNewReader(r *rig) {
+	repo, dir := must(restic.Init(r.Context(), must(store.Open(store.Location{URL: r.dir})), "pw")), tree.Inode{Mode: dfs.TypeDir | 0o755}
+	_, _, err := repo.Backup(r.Context(), func(ctx context.Context, sink tree.Sink) (err error) {
+		for _, record := range []*tree.Record{
+			{Kind: tree.Enter, Inode: dir, Settings: must(proto.Marshal(&mirrorpb.Settings{Buckets: []*mirrorpb.Settings_Bucket{{Path: []byte("/slot")}}}))},
+			{Kind: tree.Enter, Name: "slot", Inode: dir}, {Kind: tree.Leave},
+			{Kind: tree.Enter, Name: ".dfs-part-0123456789abcdef0123", Inode: dir}, {Kind: tree.Leave}, {Kind: tree.Leave},
+		} {
+			err = errors.Join(err, sink(ctx, record))
+		}
+		return err
+	}, restic.Options{Tags: []string{restic.PrivateTag}})
+	r.is(err, nil)
+	restore := func(to string) int {
+		r.spec.Password, r.spec.Path = []byte("pw"), []byte(to)
+		_, err := Restore(r.Context(), r.fs, r.spec, func(dfs.Ino, time.Time) (settings.Grants, error) {
+			return settings.Grants{Reply: &mirrorpb.GrantsReply{}}, nil
+		}, r.listen())
+		return cli.Code(err)
+	}
+	must(r.fs.MkdirAll(r.Context(), root, "/group", 0o750))
+	r.is([]any{restore("/group/new"), r.names(""), r.stat("").Mode & 0o777}, []any{0, "[.dfs-part-0123456789abcdef0123 slot]", 0o700})
+	r.is(r.lost, "[]")
+	r.is(restore("/group"), cli.ExitRefused)
+	r.spec.Settings = true
+	r.is(restore("/group/new"), cli.ExitRefused)
+}
+
+// backUpFolder makes a backup of one private folder, and returns what restores it.
+func (r *rig) backUpFolder(name string, tags ...string) func() error {
+	repo := must(restic.Init(r.Context(), must(store.Open(store.Location{URL: r.dir})), "pw"))
+	_, _, err := repo.Backup(r.Context(), func(ctx context.Context, sink tree.Sink) error {
+		return errors.Join(sink(ctx, &tree.Record{Kind: tree.Enter, Inode: tree.Inode{Mode: dfs.TypeDir | 0o755}}),
+			sink(ctx, &tree.Record{Kind: tree.Enter, Name: name, Inode: tree.Inode{Mode: dfs.TypeDir | 0o700}}),
+			sink(ctx, &tree.Record{Kind: tree.Leave}), sink(ctx, &tree.Record{Kind: tree.Leave}))
+	}, restic.Options{Tags: tags})
+	r.is(err, nil)
+	r.spec.Password = []byte("pw")
+	return func() error {
+		_, err := Restore(r.Context(), r.fs, r.spec, func(dfs.Ino, time.Time) (settings.Grants, error) {
+			return settings.Grants{Reply: &mirrorpb.GrantsReply{}}, nil
+		}, r.listen())
+		return err
+	}
+}
+
+func fillsNoFolderOfAStranger(r *rig) {
+	stranger := dfs.Cred{UID: 7, GID: 7, Checked: true}
+	top := must(r.fs.MkdirAll(r.Context(), root, r.at(""), 0o755))
+	planted := must(r.fs.Mknod(r.Context(), stranger, top.Ino, "log", dfs.TypeFile|0o600, 0))
+	r.sh("mkdir -p ann/mail && echo secret >ann/mail/m && chmod 700 ann && touch log")
+	for range 2 { // first it comes during the job
+		r.is(r.tryWith(func(e *entry) {
+			if e.Name == "ann" {
+				must(r.fs.MkdirAll(r.Context(), stranger, r.at("ann/mail"), 0o755))
+			}
+		}), nil)
+		r.is([]any{r.lost, r.names("ann/mail"), r.stat("log").Ino == planted.Ino}, "[[ann] [] false]")
+	}
+	r.sh("rm -r ann log")
+	restore := r.backUpFolder("ann")
+	r.is(cli.Code(restore()), cli.ExitRefused)
+	r.spec.NewReaders = true
+	r.is([]any{restore(), r.lost}, "[<nil> []]")
+}
+
+func sparesWhatWasExcluded(r *rig) {
+	restore := r.backUpFolder("proj", exclude.Tags([][]byte{[]byte("/proj/raw")})...)
+	for _, name := range []string{"moved/raw/data", "moved/surplus"} {
+		must(r.fs.MkdirAll(r.Context(), root, r.at(name), 0o755))
+	}
+	r.spec.Delete = true
+	r.is(cli.Code(restore()), cli.ExitRefused)
+	r.spec.Exclude = [][]byte{[]byte("/proj/raw")}
+	r.is([]any{restore(), r.names("")}, "[<nil> [moved proj]]")
+	r.is([]any{r.names("moved"), r.names("moved/raw")}, "[[raw] [data]]")
 }

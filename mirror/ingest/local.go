@@ -35,6 +35,8 @@ func openLocal(ctx context.Context, j *job) (origin, error) {
 	if err := top.describe(ctx); err != nil {
 		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
 	}
+	j.sourceID = top.e.identity
+	j.lookAbove(ctx, top.e.UID, closedAbove(string(j.Source)))
 	if j.mountedAt(ctx, string(j.Source)) != 0 {
 		return &local{job: j, began: time.Now()}, nil
 	}
@@ -72,6 +74,9 @@ func systemOf(fd int) int64 {
 func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 	return l.readAhead(ctx, folder.BlockBytes, func(ctx context.Context, emit func(*entry)) error {
 		l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
+			if e.in == nil && e.err == nil { // the top is open, so its mounts stay from here on
+				e.err = l.checkMounts()
+			}
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)
 			} else if e.Kind == tree.Leave && l.Delete {

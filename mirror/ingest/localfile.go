@@ -79,7 +79,11 @@ func (f *localFile) close() {
 }
 
 func (f *localFile) stat(flags int) (st unix.Statx_t, err error) {
-	err = again(func() error { return unix.Statx(f.fd, "", unix.AT_EMPTY_PATH|flags, unix.STATX_BASIC_STATS, &st) })
+	mask := unix.STATX_BASIC_STATS
+	if f.e.Kind == tree.Enter {
+		mask |= unix.STATX_BTIME
+	}
+	err = again(func() error { return unix.Statx(f.fd, "", unix.AT_EMPTY_PATH|flags, mask, &st) })
 	return st, err
 }
 
@@ -102,12 +106,7 @@ func (f *localFile) describe(ctx context.Context) error {
 	if f.regular != (e.Type() == dfs.TypeFile) || e.Kind == tree.Put && e.Type() == dfs.TypeDir {
 		return errChanged
 	}
-	if st.Attributes&unix.STATX_ATTR_IMMUTABLE != 0 {
-		e.Protections |= dfs.FlagImmutable
-	}
-	if st.Attributes&unix.STATX_ATTR_APPEND != 0 {
-		e.Protections |= dfs.FlagAppendOnly
-	}
+	f.readProtections(&st)
 	if err := f.readXattrs(); err != nil {
 		return fmt.Errorf("its extended attributes: %w", err)
 	}
@@ -118,12 +117,44 @@ func (f *localFile) describe(ctx context.Context) error {
 		} else {
 			e.system = systemOf(f.fd)
 		}
+		e.identity, e.mounted = f.identity(&st), e.in != nil && isMount(&st, e.in.device)
 	case dfs.TypeLink:
 		e.Target, err = f.text(func(b []byte) (int, error) { return unix.Readlinkat(f.fd, "", b) })
 	case dfs.TypeFile:
 		err = f.describeBytes(ctx, &st)
 	}
 	return err
+}
+
+// readProtections asks as lsattr does where statx does not know the flags, as on FUSE. Both use the same bits.
+func (f *localFile) readProtections(st *unix.Statx_t) {
+	e, bits := f.e, uint32(st.Attributes)
+	if st.Attributes_mask&unix.STATX_ATTR_IMMUTABLE == 0 && !f.special() {
+		err := again(func() (err error) { bits, err = unix.IoctlGetUint32(f.fd, unix.FS_IOC_GETFLAGS); return err })
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, unix.ENOTTY) && !errors.Is(err, unix.EINVAL) {
+			e.lacks = append(e.lacks, fmt.Errorf("its chattr flags: %w", err))
+		}
+	}
+	if bits&unix.STATX_ATTR_IMMUTABLE != 0 {
+		e.Protections |= dfs.FlagImmutable
+	}
+	if bits&unix.STATX_ATTR_APPEND != 0 {
+		e.Protections |= dfs.FlagAppendOnly
+	}
+}
+
+// identity is more than the inode number, which a new folder often takes over from a removed one.
+func (f *localFile) identity(st *unix.Statx_t) string {
+	switch system := f.e.system; {
+	case system == unix.MSDOS_SUPER_MAGIC || system == unix.EXFAT_SUPER_MAGIC: // each mount makes up numbers
+	case st.Mask&unix.STATX_BTIME != 0:
+		return fmt.Sprint(st.Ino, st.Btime.Sec, st.Btime.Nsec)
+	case system != unix.FUSE_SUPER_MAGIC: // whose handles may last only as long as the kernel's cache
+		if handle, _, err := unix.NameToHandleAt(f.fd, "", unix.AT_EMPTY_PATH); err == nil {
+			return string(handle.Bytes())
+		}
+	}
+	return ""
 }
 
 func (f *localFile) describeBytes(ctx context.Context, st *unix.Statx_t) error {

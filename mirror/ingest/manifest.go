@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
@@ -14,7 +15,7 @@ import (
 
 // manifest knows which files of a cluster were found equal to which version of a source. It is an array on a local disk, with a
 // hash of both versions for each inode number. So it needs no memory, and all jobs can share it. It needs no sync either: a lost
-// or damaged slot only makes the next job compare that file.
+// or damaged slot only makes the next job compare that file. It also knows which folder is the copy of which.
 type manifest struct {
 	dir string
 
@@ -29,14 +30,56 @@ const (
 	segmentsOpen = 64
 )
 
-func openManifest(dir string, cluster dfs.ClusterID, readOnly bool) (*manifest, error) {
-	m := &manifest{dir: filepath.Join(dir, fmt.Sprint(cluster)), segments: map[dfs.Ino]*os.File{}}
-	if !readOnly {
-		if err := os.MkdirAll(m.dir, 0o700); err != nil {
-			return nil, fmt.Errorf("%w: name another folder with --manifest", err)
-		}
+func newManifest(dir string, cluster dfs.ClusterID) *manifest {
+	return &manifest{dir: filepath.Join(dir, fmt.Sprint(cluster)), segments: map[dfs.Ino]*os.File{}}
+}
+
+func (m *manifest) create() error {
+	if err := os.MkdirAll(m.dir, 0o700); err != nil {
+		return fmt.Errorf("%w: name another folder with --manifest", err)
 	}
-	return m, nil
+	return nil
+}
+
+// kinship is what a folder of the target has to do with one of the source.
+type kinship int
+
+const (
+	unknown   kinship = iota
+	same              // it is that folder, or its copy
+	another           // it is the copy of another folder of the same source
+	nameless          // it is a copy from a source that does not tell its folders apart
+	unmounted         // it is the copy of a file system that was mounted on that folder
+)
+
+// folderSlots is where the slots of folders begin. The usual slot of a top says whether a restore owes it the settings.
+const folderSlots = 1 << 62
+
+// slotOfFolder has a half for the source, and one for the folder in it: the identities of two sources cannot be compared.
+func slotOfFolder(source, identity string, a *dfs.Attr) []byte {
+	first, second := sha256.Sum256(fmt.Appendln(nil, a.Ino, source)), sha256.Sum256([]byte(identity))
+	return append(first[:slotBytes/2], second[:slotBytes/2]...)
+}
+
+func (m *manifest) kinship(source, identity string, a *dfs.Attr) kinship {
+	slot, want := make([]byte, slotBytes), slotOfFolder(source, identity, a)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case m.accessLocked(folderSlots+a.Ino, 0, (*os.File).ReadAt, slot) != nil || !bytes.HasPrefix(slot, want[:slotBytes/2]):
+		return unknown
+	case identity == "":
+		return nameless
+	case bytes.Equal(slot, want):
+		return same
+	}
+	return another
+}
+
+func (m *manifest) addFolder(source, identity string, a *dfs.Attr) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.err = cmp.Or(m.err, m.accessLocked(folderSlots+a.Ino, os.O_CREATE, (*os.File).WriteAt, slotOfFolder(source, identity, a)))
 }
 
 // slotOf includes the mtime, because Written counts again after a restore of the metadata.

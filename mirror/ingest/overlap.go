@@ -1,10 +1,14 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -55,6 +59,30 @@ func (j *job) refuseOverlap(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// refuseLinks fails if a part of a local repository is a symlink into the target.
+func (j *job) refuseLinks(ctx context.Context, dir string, depth int) (err error) {
+	list, _ := os.ReadDir(dir) // the restore reports what it cannot read
+	for i := 0; err == nil && i < len(list); i++ {
+		at, kind := filepath.Join(dir, list[i].Name()), list[i].Type()
+		if kind == os.ModeSymlink && j.leadsIntoTarget(ctx, at) {
+			err = cli.Refusedf("the source and the target overlap, because %q leads into the target: name another one", at)
+		} else if depth > 1 && !kind.IsRegular() {
+			err = j.refuseLinks(ctx, at, depth-1)
+		}
+	}
+	return err
+}
+
+// leadsIntoTarget reports whether a local path may end in the target.
+func (j *job) leadsIntoTarget(ctx context.Context, at string) bool {
+	at, err := filepath.EvalSymlinks(at)
+	if err != nil {
+		return false
+	}
+	inside, err := j.inTarget(ctx, cmp.Or(j.mountedAt(ctx, at), j.mountedAt(ctx, filepath.Dir(at))))
+	return inside || err != nil
 }
 
 // sourceHere returns the source as a folder of this cluster; 0: it is none.
@@ -123,9 +151,18 @@ func (j *job) find(ctx context.Context, at dfs.Ino, below string) (dfs.Ino, erro
 func (b *backup) spares(ctx context.Context, at string) bool {
 	if dir := path.Dir(at); dir != b.asked {
 		key, err := b.find(ctx, b.top.Ino, path.Join(dir, b.keyFile))
-		if b.asked, b.hasKey = dir, key != 0 || err != nil; b.hasKey {
+		if b.asked, b.hasKey = dir, key != 0 || err != nil; err != nil {
+			b.lose(dir, fmt.Errorf("nothing in it is removed: %w", err))
+		} else if b.hasKey {
 			b.note("%q has the repository, which stays", dir)
 		}
 	}
-	return b.hasKey || exclude.Matches(b.lacks, "/"+at)
+	if b.hasKey || exclude.Matches(b.lacks, "/"+at) {
+		return true
+	}
+	moved := slices.Contains(b.lastNames, path.Base(at)) || b.leftOut(ctx, at)
+	if moved {
+		b.note("%q stays: it may have moved there from a path that the backup has excluded", at)
+	}
+	return moved
 }

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/internal/transfer"
+	"dfs/internal/workfolder"
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
 )
@@ -25,7 +26,9 @@ func (p *plan) take(ctx context.Context, r *tree.Record) error {
 	if r.Kind == tree.Leave {
 		names := p.names[last]
 		p.names = p.names[:last]
-		slices.Sort(names)
+		if slices.Sort(names); e.in.recreated {
+			names = nil
+		}
 		_, err := p.sweep(ctx, e.path(), &e.in.old, names)
 		return err
 	}
@@ -60,10 +63,15 @@ func (p *plan) take(ctx context.Context, r *tree.Record) error {
 }
 
 func (p *plan) action(ctx context.Context, e *entry) (string, error) {
+	if e.Kind == tree.Put && e.old.Ino != 0 && !p.NewReaders {
+		if held, err := folder.MayBeHeld(ctx, p.fs, &e.old, &e.Inode); held || err != nil {
+			return "replace", err
+		}
+	}
 	switch old := &e.old; {
 	case old.Ino == 0:
 		return "create", nil
-	case old.Type() != e.Type(), old.Rdev != e.Rdev, old.IsFile() && old.Size != uint64(e.Size):
+	case e.recreated, old.Type() != e.Type(), old.Rdev != e.Rdev, old.IsFile() && old.Size != uint64(e.Size):
 		return "replace", nil
 	case old.IsFile() && e.Size > 0 && !p.known(&e.Record, old):
 		return "compare", nil
@@ -84,7 +92,7 @@ func (p *plan) sweep(ctx context.Context, dir string, a *dfs.Attr, names []uint6
 		return a.IsDir() && a.Size > 0, nil
 	}
 	err = folder.Each(ctx, p.fs, a.Ino, func(e *dfs.Entry) (err error) {
-		if _, has := slices.BinarySearch(names, maphash.String(p.seed, e.Name)); has || folder.IsStaged(e.Name) {
+		if _, has := slices.BinarySearch(names, maphash.String(p.seed, e.Name)); has || workfolder.IsStaged(a.Ino, e.Name) {
 			return nil
 		}
 		at := path.Join(dir, e.Name)

@@ -1,9 +1,10 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"os"
+	"fmt"
+	"io"
 	"path"
 	"path/filepath"
 	"slices"
@@ -16,34 +17,52 @@ import (
 	"dfs/internal/cli"
 	"dfs/mirror/folder"
 	"dfs/mirror/restic"
+	"dfs/mirror/settings"
 	"dfs/mirror/tree"
 )
 
 // A file is often protected only by the folders above it. This file keeps a job from giving it new readers unnoticed.
 
 // Grants is settings.Granted.
-type Grants func(top dfs.Ino, since time.Time) (granted func(folder *dfs.Attr) bool, vacant [][]byte, _ error)
+type Grants func(top dfs.Ino, since time.Time) (settings.Grants, error)
 
 // refuseNewReaders looks at each folder of the backup that the target has already, before anything changes.
 func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
-	granted, vacant, err := grants(b.top.Ino, b.snapshot.Time)
-	if err != nil || len(vacant) == 0 && !b.targetHasFiles() {
+	granted, err := grants(b.top.Ino, b.snapshot.Time)
+	vacant := granted.Vacant()
+	if err != nil || len(vacant) == 0 && !b.targetHasFiles() && !granted.Newer(&b.top) {
 		return err
 	}
-	elsewhere := b.snapshot.Host != restic.HostOf(uint64(b.fs.ClusterMap().Cluster)) // whose inode numbers mean nothing here
 	const next = "Nothing was changed: restore into a new folder, or add --allow-new-readers"
+	if b.Settings && b.targetHasFiles() && path.Clean("/"+string(b.Only)) == "/" {
+		for _, at := range settings.BucketPaths(b.settings) {
+			if present, err := b.find(ctx, b.top.Ino, at); err != nil {
+				return err
+			} else if present != 0 {
+				return cli.Refusedf("--settings would put the present files of %q under the old policy of a bucket. %s", at, next)
+			}
+		}
+	}
 	return b.walk(ctx, func(e *entry) error {
 		if e.Kind != tree.Enter || e.err != nil {
 			return nil
 		} else if e.in == nil {
-			e.old = b.top
-			b.keepClosed(e, func(string, ...any) {})
+			if err := b.takeTop(ctx, e, func(string, ...any) {}); err != nil {
+				return err
+			}
 		} else if slices.ContainsFunc(vacant, func(p []byte) bool { return path.Base(string(p)) == e.Name && string(p) == "/"+e.path() }) {
 			return cli.Refusedf("a newer S3 key or bucket is limited to the path %q, and would get the old files. %s", e.path(), next)
 		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
-		} else if (elsewhere || uint64(e.old.Ino) != e.ID) && granted(&e.old) {
+		} else if !b.isOriginal(e, &e.old) && granted.Limited(&e.old) {
 			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path(), next)
+		} else if err := b.mayFill(ctx, e, &e.old); isFatal(err) {
+			return err
+		} else if err != nil {
+			return cli.Refusedf("%q: %v. %s", e.path(), err, next)
+		}
+		if b.isOriginal(e, &e.old) && granted.Newer(&e.old) {
+			return cli.Refusedf("%q has been shared since the backup, by a token, an S3 key or a bucket's policy, and their users would get the old files. %s", e.path(), next)
 		}
 		who, err := folder.NewReader(ctx, b.fs, &e.old, &e.Inode)
 		if who != "" && e.old.Size > 0 {
@@ -53,38 +72,170 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	})
 }
 
-// partIsBelowClosed reports whether a folder of the backup above the restored part may keep some users out.
-func (b *backup) partIsBelowClosed(ctx context.Context) bool {
-	for at, open := path.Clean("/"+string(b.Only)), errors.New("all can enter it"); at != "/"; {
-		at = path.Dir(at)
-		if !errors.Is(b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error {
-			if !folder.GateOf(&r.Inode).AdmitsAll(access.Exec) {
-				return dfs.EACCES
-			}
-			return open
-		}), open) {
-			return true
-		}
+// isOriginal reports whether an entry is known to be the copy of an inode of the target.
+func (j *job) isOriginal(e *entry, a *dfs.Attr) bool { return j.ownIDs && uint64(a.Ino) == e.ID }
+
+func (j *job) kinship(e *entry, a *dfs.Attr) kinship {
+	if j.isOriginal(e, a) {
+		return same
 	}
-	return false
+	kin := j.manifest.kinship(j.sourceOf(e), e.identity, a)
+	if kin == unknown && j.manifest.kinship(j.sourceID+mountSuffix, e.identity, a) != unknown {
+		return unmounted
+	}
+	return kin
 }
 
-func isBelowClosed(dir string) bool {
-	acl := make([]byte, dfs.XattrMax)
-	for dir, _ = filepath.EvalSymlinks(dir); dir != filepath.Dir(dir); {
-		dir = filepath.Dir(dir)
-		n, _ := unix.Getxattr(dir, dfs.XattrAccessACL, acl) // most have none
-		if info, err := os.Stat(dir); err == nil && !(access.Gate{Attr: dfs.Attr{Mode: uint32(info.Mode().Perm())}, ACL: acl[:max(n, 0)]}).AdmitsAll(access.Exec) {
-			return true
+const mountSuffix = " mount"
+
+func (j *job) sourceOf(e *entry) string {
+	if e.mounted {
+		return j.sourceID + mountSuffix
+	}
+	return j.sourceID
+}
+
+// noteCopy follows the decision to fill a folder. The copy of another one stays that until a job with Delete.
+func (j *job) noteCopy(e *entry, a *dfs.Attr) {
+	if kin := j.kinship(e, a); !j.DryRun && (kin == unknown || kin != same && j.Delete) {
+		j.manifest.addFolder(j.sourceOf(e), e.identity, a)
+	}
+}
+
+// mayFill fails for a folder that is not known to be the entry's, if somebody may be in it whom the source keeps out. No chown
+// or chmod stops a program that is further down already. It fails before the job closes the folder, so the next job fails too.
+func (j *job) mayFill(ctx context.Context, e *entry, old *dfs.Attr) error {
+	if j.NewReaders || e.Kind != tree.Enter || !old.IsDir() || folder.Unfinished(old) {
+		return nil
+	}
+	today, err := folder.GateAt(ctx, j.fs, old)
+	if err != nil {
+		return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
+	}
+	above := ""
+	if e.in != nil {
+		above = e.in.shutsOut
+	}
+	if e.shutsOut = cmp.Or(above, folder.OnlyIn(today, folder.GateOf(&e.Inode))); j.kinship(e, old) == same {
+		return nil
+	}
+	const next = "move it away, or give it the owner and permissions that it has in the source"
+	if hasFolders := old.Nlink > 2; above != "" || e.shutsOut != "" && hasFolders {
+		return fmt.Errorf("this folder of the target is open to %s, and programs in it could read private files: %s", e.shutsOut, next)
+	}
+	for in, want := e, uint32(access.Read|access.Exec); in != nil && old.UID != e.UID && old.UID != 0; in, want = in.in, access.Exec {
+		if in.UID != old.UID && !folder.GateOf(&in.Inode).AdmitsAll(want) {
+			return fmt.Errorf("user %d owns this folder in the target, and could read its private files: %s", old.UID, next)
 		}
 	}
-	return false
+	return nil
+}
+
+// gatesThen returns the folders above the restored part, from the top down. Those above the backup are missing if all were open.
+func (b *backup) gatesThen(ctx context.Context) (gates []access.Gate) {
+	unknown := access.Gate{Attr: dfs.Attr{Mode: dfs.TypeDir | 0o700}}
+	for at := path.Clean("/" + string(b.Only)); at != "/"; {
+		at, gates = path.Dir(at), slices.Insert(gates, 0, unknown)
+		_ = b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error { // after a failure it stays unknown
+			gates[0] = folder.GateOf(&r.Inode)
+			gates[0].Ino = dfs.Ino(r.ID)
+			return io.EOF
+		})
+	}
+	outer := access.ParseGates(b.snapshot.Above())
+	if outer == nil && slices.Contains(b.snapshot.Tags, restic.PrivateTag) {
+		outer = append(outer, unknown)
+	}
+	return append(outer, gates...)
+}
+
+// newReaderAbove names somebody whom the folders above the original let in today, and kept out at the time of the backup.
+func (j *job) newReaderAbove(ctx context.Context, top *entry) (string, error) {
+	var now []access.Gate
+	for at := j.top; at.Ino != j.fs.Root() && at.Ino != j.above[0].Ino; {
+		var err error
+		if at, err = j.parentOf(ctx, at.Ino); err != nil {
+			return "", err
+		}
+		g, err := folder.GateAt(ctx, j.fs, &at)
+		if now = append(now, g); err != nil {
+			return "", err
+		}
+	}
+	slices.Reverse(now)
+	return access.NewReader(j.above, now, folder.GateOf(&top.Inode)), nil
+}
+
+func (j *job) parentOf(ctx context.Context, dir dfs.Ino) (dfs.Attr, error) {
+	list, err := j.fs.ReadDir(ctx, root, dir, 0, 1, false)
+	if err != nil {
+		return dfs.Attr{}, err
+	}
+	return j.fs.GetAttr(ctx, list.Parent)
+}
+
+// closedAbove returns the owners of the folders above a local one that keep some users out. Root stands for what it cannot see.
+func closedAbove(dir string) (owners []uint32) {
+	dir, err := filepath.EvalSymlinks(dir)
+	for acl := make([]byte, dfs.XattrMax); err == nil && dir != filepath.Dir(dir); {
+		dir = filepath.Dir(dir)
+		var st unix.Stat_t
+		n, _ := unix.Getxattr(dir, dfs.XattrAccessACL, acl) // most have none
+		if err = again(func() error { return unix.Stat(dir, &st) }); !(access.Gate{Attr: dfs.Attr{Mode: st.Mode}, ACL: acl[:max(n, 0)]}).AdmitsAll(access.Exec) {
+			owners = append(owners, st.Uid)
+		}
+	}
+	if err != nil {
+		return append(owners, 0)
+	}
+	return owners
+}
+
+// lookAbove decides whether the target must do the work of the closed folders above the source. It gets the owners of the
+// source's top, and of those folders.
+func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
+	j.private = len(closedBy) > 0 && !j.NewReaders && !j.targetIsClosed(ctx, owner)
+	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
+		j.keeper = owner
+	}
+}
+
+// takeTop gives the first entry the rights that the target is to get, or refuses the target.
+func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)) error {
+	const next = "Nothing was changed: name a new folder, or add --allow-new-readers"
+	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
+		return nil
+	}
+	if !j.madeTop {
+		if err := j.mayFill(ctx, top, &j.top); isFatal(err) {
+			return err
+		} else if err != nil {
+			return cli.Refusedf("the target: %v. %s", err, next)
+		}
+	}
+	switch {
+	case j.private && j.targetHasFiles() && j.isOriginal(top, &j.top):
+		j.keepClosed(top, note)
+		if who, err := j.newReaderAbove(ctx, top); err != nil {
+			return fmt.Errorf("the folders above the target: %w", err)
+		} else if who != "" {
+			return cli.Refusedf("%s would get the old files, which a folder above them prevented at the time of the backup. %s", who, next)
+		}
+	case !j.private || top.Mode&0o055 == 0:
+		j.keepClosed(top, note)
+	case !j.targetHasFiles():
+		note("the target becomes private, because a folder above the original keeps some users out")
+		top.Mode, top.UID, top.Xattrs = top.Mode&^0o077, j.keeper, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
+	default:
+		return cli.Refusedf("a folder above the original keeps some users out, and they may enter the target. %s", next)
+	}
+	return nil
 }
 
 // keepClosed takes from the top the rights that would open a private target.
 func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 	open, own := folder.GateOf(&top.Inode).AdmitsAll(access.Exec), access.Gate{Attr: j.top, ACL: j.topACL}
-	if top.Mode&^j.top.Mode&0o011 != 0 || open && !own.AdmitsAll(access.Exec) {
+	if top.Mode&^j.top.Mode&0o055 != 0 || open && !own.AdmitsAll(access.Exec) {
 		note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
 		if !open && (top.GID != j.top.GID || own.ACL != nil || slices.ContainsFunc(top.Xattrs, tree.Xattr.IsACL)) { // no mode admits just those whom both admit
 			top.Mode, own.ACL = top.Mode&^0o077, nil
@@ -93,23 +244,17 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 		if top.Xattrs = slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL); own.ACL != nil { // without it, the group would get the rights of the mask
 			top.Xattrs = append(top.Xattrs, tree.Xattr{Name: dfs.XattrAccessACL, Value: own.ACL})
 		}
-	} else if j.private && top.Mode&0o011 != 0 && len(j.Password) > 0 && !j.targetHasFiles() {
-		note("the target becomes private, because a folder above the original kept some users out")
-		top.Mode, top.UID, top.GID, top.Xattrs = top.Mode&^0o077, j.top.UID, j.top.GID, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
-	} else if j.private && top.Mode&0o011 != 0 {
-		note("a folder above the source keeps some users out, but they may enter the target: close it, unless that is meant")
 	}
 }
 
-// targetIsClosed reports whether the target, or a folder above it, admits only those whom it names.
-func (j *job) targetIsClosed(ctx context.Context) bool {
-	for at := j.top; at.Mode&0o001 != 0; {
-		list, err := j.fs.ReadDir(ctx, root, at.Ino, 0, 1, false)
+// targetIsClosed reports whether the target, or a folder above it, admits only root and one user. A group may have any members.
+func (j *job) targetIsClosed(ctx context.Context, user uint32) bool {
+	for at := j.top; at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user; {
+		parent, err := j.parentOf(ctx, at.Ino)
 		if err != nil || at.Ino == j.fs.Root() {
 			return false
-		} else if at, err = j.fs.GetAttr(ctx, list.Parent); err != nil {
-			return false
 		}
+		at = parent
 	}
 	return true
 }

@@ -36,8 +36,11 @@ const bodyTries = 4
 func (f *remoteFile) describe(ctx context.Context) error {
 	e := f.e
 	defer func() { slices.SortFunc(e.Xattrs, func(a, b tree.Xattr) int { return cmp.Compare(a.Name, b.Name) }) }()
-	if e.Kind == tree.Put && e.old.IsDir() && !f.Delete { // an empty one may be an object too
-		return errors.New("a folder has this name in the target")
+	if e.Kind == tree.Put && e.old.IsDir() && (!f.Delete || f.mayEmpty(ctx, f.bucket, e.path(), &e.old, false) != nil) {
+		e.Name = object.Escaped(f.part) // beside the folder, which stays
+		if err := f.findOld(ctx, e); err != nil {
+			return err
+		}
 	}
 	if err := f.chooseRights(ctx); err != nil {
 		return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}

@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/internal/exclude"
 	"dfs/internal/transfer"
@@ -32,6 +33,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err != nil {
 		return Restored{}, err
 	}
+	defer j.manifest.close() // after a refusal, which has only read it
 	b := &backup{job: j}
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
@@ -43,6 +45,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	}
 	j.backup, j.classes = b.snapshot.ID.String(), settings.Classes(b.settings)
 	j.policies = j.Settings || !j.targetHasFiles() // old rules could publish newer files, or expire their history
+	hadFiles := j.targetHasFiles()
 	if err := j.run(ctx, b); err != nil {
 		return Restored{}, err
 	}
@@ -66,16 +69,21 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 		}
 		return Restored{}, nil
 	}
+	if resumed := hadFiles && !j.Settings; resumed && !j.NewReaders && (j.mixed || j.unsure.Load()) { // people have used the target meanwhile
+		b.settings, _ = settings.Disarm(b.settings)
+	}
 	return Restored{j.top.Ino, b.settings}, nil
 }
 
 // backup is a snapshot in a repository. Its reader reads ahead by itself.
 type backup struct {
 	*job
-	repo     *restic.Repo
-	snapshot restic.Snapshot
-	settings []byte
-	lacks    [][]byte // see settings.Lacks
+	repo      *restic.Repo
+	snapshot  restic.Snapshot
+	settings  []byte
+	lacks     [][]byte // see settings.Lacks
+	lastNames []string // of the paths that it lacks or has excluded
+	saved     []uint64 // for leftOut: its inode numbers, in order
 
 	keyFile string // by which spares knows the repository
 	asked   string // the folder in which it has last looked
@@ -96,6 +104,11 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.refuseOverlap(ctx); err != nil {
 		return err
 	}
+	if !b.fromBucket() && b.targetHasFiles() {
+		if err := b.refuseLinks(ctx, string(b.Source), 3); err != nil { // down to data/3f/3f09
+			return err
+		}
+	}
 	all, err := b.repo.Snapshots(ctx)
 	if err != nil && (len(all) == 0 || !errors.Is(err, restic.ErrDamaged)) {
 		return err
@@ -112,19 +125,73 @@ func (b *backup) open(ctx context.Context) error {
 	} else if !byDFS && b.Delete && b.targetHasFiles() {
 		return cli.Refusedf("restic has written this backup, and does not record all that it has left out, so --delete could take a last copy: restore without it, or into a new folder")
 	}
-	b.private = (slices.Contains(b.snapshot.Tags, restic.PrivateTag) || b.partIsBelowClosed(ctx)) && !b.targetIsClosed(ctx)
+	if b.sourceID = b.snapshot.ID.String() + string(b.Only); byDFS { // else the IDs only count its names
+		b.sourceID, b.ownIDs = b.snapshot.Host, b.snapshot.Host == restic.HostOf(uint64(b.fs.ClusterMap().Cluster))
+	}
+	given := b.Exclude
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)
 		b.note("it has excluded %q, which stays as it is", never)
 	}
 	found := errors.New("the top is readable") // which is worth knowing before the target is created
-	if err := b.walk(ctx, func(top *entry) error { b.settings = top.Settings; return found }); !errors.Is(err, found) {
+	var top *entry
+	if err := b.walk(ctx, func(e *entry) error { top = e; return found }); !errors.Is(err, found) {
 		return err
+	}
+	b.settings, b.above = top.Settings, b.gatesThen(ctx)
+	if slices.ContainsFunc(b.above, func(g access.Gate) bool { return !g.AdmitsAll(access.Exec) }) {
+		b.lookAbove(ctx, top.UID, []uint32{0})
 	}
 	if b.lacks = exclude.FromTags(exclude.Tags(settings.Lacks(b.settings)), string(b.Only)); len(b.lacks) > 0 {
 		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}
-	return nil
+	return b.findExcluded(ctx, top, given, slices.Concat(b.snapshot.Tags, exclude.Tags(settings.Lacks(b.settings))))
+}
+
+// findExcluded prepares Delete for excluded files that have moved since. given is what the user excludes.
+func (b *backup) findExcluded(ctx context.Context, top *entry, given [][]byte, tags []string) error {
+	if !b.Delete || !b.targetHasFiles() {
+		return nil
+	}
+	for _, p := range exclude.FromTags(tags, "/") {
+		if path.IsAbs(string(p)) {
+			b.lastNames = append(b.lastNames, path.Base(string(p)))
+		}
+	}
+	for _, p := range exclude.FromTags(tags, string(b.Only)) {
+		if !path.IsAbs(string(p)) || exclude.Matches(given, string(p)) {
+			continue
+		} else if ino, err := b.find(ctx, b.top.Ino, string(p)); err != nil {
+			return err
+		} else if ino == 0 {
+			return cli.Refusedf("the backup has excluded %q, which is not at that path, so --delete could remove it under another name. Nothing was changed: move it back, or name its old and any new path with --exclude", p)
+		}
+	}
+	if len(exclude.FromTags(tags, "/")) == 0 || !b.isOriginal(top, &b.top) || !b.Confirmed {
+		return nil
+	}
+	err := b.walk(ctx, func(e *entry) error { b.saved = append(b.saved, e.ID); return nil })
+	slices.Sort(b.saved)
+	return err
+}
+
+// leftOut reports whether a path of the original leads to an inode that existed at the time of the backup, and is not in it.
+func (b *backup) leftOut(ctx context.Context, at string) bool {
+	if b.saved == nil {
+		return false
+	}
+	ino, err := b.find(ctx, b.top.Ino, at)
+	if _, has := slices.BinarySearch(b.saved, uint64(ino)); err == nil && (has || ino == 0) {
+		return false
+	}
+	var a dfs.Attr
+	if err == nil {
+		a, err = b.fs.GetAttr(ctx, ino)
+	}
+	if err != nil {
+		b.lose(at, fmt.Errorf("not removed: %w", err))
+	}
+	return err != nil || !a.Btime.Time().After(b.snapshot.Time)
 }
 
 func describe(s restic.Snapshot) string {
@@ -168,6 +235,9 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 	return b.repo.Read(b.snapshot, string(b.Only))(ctx, func(_ context.Context, r *tree.Record) error {
 		e := b.newEntry(in, r.Kind, r.Name)
 		e.Inode, e.Data, e.Settings, e.file = r.Inode, r.Data, r.Settings, storedFile{r.Content}
+		if r.Kind == tree.Enter && r.ID != 0 {
+			e.identity = fmt.Sprint(r.ID)
+		}
 		skip := leftOut > 0 || r.Name != "" && e.excluded()
 		switch {
 		case r.Kind == tree.Enter && (skip || e.err != nil):

@@ -61,9 +61,10 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
 			owner, mode = root, 0o700
 			j.note("created the folder %q above the target, for root only", j.missing[0])
-		} else if len(j.Only) > 0 || j.private && len(j.Password) > 0 { // nor whom the folders above it in the backup did
+		} else if len(j.Only) > 0 || j.private && len(j.missing) == 1 { // nor whom the folders above the source do
 			mode = 0o700
 		}
+		j.madeTop = true
 		if j.top, err = j.fs.Mkdir(ctx, owner, j.top.Ino, j.missing[0], mode); err != nil {
 			return nil, fmt.Errorf("create the target: %w", err)
 		}
@@ -82,12 +83,12 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	switch {
 	case e.in == nil && len(j.missing) == 0:
-		e.old = j.top
-		j.keepClosed(e, j.note)
-	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0:
+		return j.takeTop(ctx, e, j.note)
+	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0 && !e.in.recreated:
 		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
 			return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
 		}
+		e.recreated = j.Delete && !j.NewReaders && len(j.Password) == 0 && e.old.IsDir() && j.kinship(e, &e.old) == another
 	}
 	return nil
 }

@@ -93,8 +93,9 @@ func (t *table) add(b blob) {
 }
 
 type pack struct {
-	id  ID
-	end int64 // of its last blob
+	id     ID
+	end    int64 // of its last blob
+	header int64 // the bytes that follow
 }
 
 // index is the content of some index files. It only grows.
@@ -138,15 +139,16 @@ func (x *index) add(id ID, f indexFile) {
 	defer x.mu.Unlock()
 	x.files[id] = true
 	for _, p := range f.Packs {
-		var end int64
+		end, header := int64(0), int64(sealBytes+4) // see encodePack
 		for _, in := range p.Blobs {
 			if in.Len >= sealBytes && max(in.Len, in.Uncompressed) <= blobBytesMax+sealBytes {
 				b := blob{in.ID, uint32(len(x.packs)), in.Off, in.Len, in.Uncompressed}
 				x.tables[in.Type].add(b)
 				end = max(end, b.end())
+				header += int64(1+4+len(in.ID)) + 4*int64(min(in.Uncompressed, 1))
 			}
 		}
-		x.packs = append(x.packs, pack{p.ID, end})
+		x.packs = append(x.packs, pack{p.ID, end, header})
 	}
 }
 

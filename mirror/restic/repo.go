@@ -44,6 +44,7 @@ const (
 	configFile   = "config"
 	keysDir      = "keys"
 	locksDir     = "locks"
+	dataDir      = "data"
 	indexDir     = "index"
 	snapshotsDir = "snapshots"
 
@@ -75,7 +76,7 @@ func hash(b []byte) ID { return sha256.Sum256(b) }
 
 func (id ID) in(dir string) string { return dir + "/" + id.String() }
 
-func packName(id ID) string { return id.in("data/" + id.String()[:2]) }
+func packName(id ID) string { return id.in(dataDir + "/" + id.String()[:2]) }
 
 type config struct {
 	Version    int    `json:"version"`
@@ -97,6 +98,8 @@ type Repo struct {
 
 	snapshots  sync.Map // Snapshot by ID
 	zeroIDs    sync.Map // by length
+	indexBytes sync.Map // the length of each index file when it was sound, by ID
+	opener     atomic.Pointer[opener]
 	keepsLocks atomic.Bool
 	oldLocks   sync.Map // the IDs of own locks that could not be removed
 
@@ -141,7 +144,7 @@ func Open(ctx context.Context, s store.Store, password string) (*Repo, error) {
 		return nil, err
 	}
 	if err := r.decode(sealed, &r.config); err != nil {
-		return nil, r.damaged(configFile, err)
+		return nil, r.lost(configFile)
 	}
 	if v := r.config.Version; v != 1 && v != 2 {
 		return nil, fmt.Errorf("%s has restic's format %d, and dfs knows only 1 and 2", s, v)
@@ -182,14 +185,17 @@ func (r *Repo) findKey(ctx context.Context, password string) (*key, error) {
 		return nil, err
 	}
 	if len(ids) == 0 {
-		return nil, r.damaged(keysDir, errors.New("the folder is empty"))
+		return nil, r.lost(keysDir)
 	}
 	failure := fmt.Errorf("%w for %s", ErrPassword, r.store)
 	for _, id := range ids {
 		data, err := r.get(ctx, keysDir, id)
-		if err != nil {
+		if errors.Is(err, ErrDamaged) {
+			failure = r.lost(id.in(keysDir))
+		} else if err != nil {
 			failure = err
 		} else if k, err := openKeyFile(data, password); err == nil {
+			r.opener.Store(&opener{id, password})
 			return k, nil
 		} else if !errors.Is(err, ErrPassword) {
 			failure = r.damaged(id.in(keysDir), err)
@@ -256,6 +262,7 @@ func (r *Repo) firstKey(ctx context.Context, password string, cost int) (*key, e
 	} else if len(ids) > 1 {
 		return nil, errors.Join(fmt.Errorf("another program is creating a repository in %s: try again", r.store), r.store.Remove(ctx, name))
 	}
+	r.opener.Store(&opener{hash(file), password})
 	return s.key()
 }
 
@@ -304,6 +311,8 @@ func (r *Repo) get(ctx context.Context, dir string, id ID) ([]byte, error) {
 		return nil, fs.ErrNotExist
 	case hash(data) != id:
 		return nil, r.damaged(id.in(dir), errChecksum)
+	case dir == indexDir:
+		r.indexBytes.Store(id, int64(len(data)))
 	}
 	return data, nil
 }
@@ -342,5 +351,8 @@ func (r *Repo) save(ctx context.Context, dir string, v any) (ID, error) {
 	}
 	sealed := r.key.seal(nil, plain)
 	id := hash(sealed)
+	if dir == indexDir {
+		r.indexBytes.Store(id, int64(len(sealed)))
+	}
 	return id, r.store.Put(ctx, id.in(dir), sealed)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -29,6 +30,19 @@ func HostOf(cluster uint64) string { return fmt.Sprintf("dfs-%016x", cluster) }
 
 // PrivateTag marks the backup of a folder that a folder above it keeps from some users.
 const PrivateTag = "dfs-private"
+
+// AboveTag begins the tag that has the permissions of all folders above such a one.
+const AboveTag = "dfs-above="
+
+// Above returns the value of that tag, if there is one.
+func (s *Snapshot) Above() string {
+	for _, tag := range s.Tags {
+		if value, is := strings.CutPrefix(tag, AboveTag); is {
+			return value
+		}
+	}
+	return ""
+}
 
 type snapshotFile struct {
 	Time    time.Time `json:"time"`
@@ -52,8 +66,8 @@ func (r *Repo) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	if err := r.checkPresent(ctx); err != nil {
 		return nil, err
 	}
-	if keys, err := r.list(ctx, keysDir); err != nil || len(keys) == 0 { // this process still has its key, but no restore would
-		return nil, cmp.Or(err, fmt.Errorf("%s has lost its folder %s, without which nothing can be restored: bring it back, or use a new repository", r.store, keysDir))
+	if err := r.checkKey(ctx); err != nil {
+		return nil, err
 	}
 	ids, err := r.list(ctx, snapshotsDir)
 	if err != nil {

@@ -14,20 +14,33 @@ import (
 	"dfs/proto/mirrorpb"
 )
 
-// Granted returns a test for the folders below top to which mounts, S3 keys or buckets are limited.
-// vacant has the paths of those keys and buckets since a time whose folder is gone.
-// Only an admin learns that, and only from new masters. For others, each subvolume counts.
-func Granted(ctx context.Context, admin *adminclient.Client, top dfs.Ino, since time.Time) (_ func(*dfs.Attr) bool, vacant [][]byte, _ error) {
-	var reply *mirrorpb.GrantsReply
+// Grants says to which folders below a top mounts, S3 keys or buckets are limited.
+// Only an admin learns that, and only from new masters. For others, each subvolume counts as limited, and none as newer.
+type Grants struct{ Reply *mirrorpb.GrantsReply }
+
+// Limited reports whether anything is limited to a folder below the top.
+func (g Grants) Limited(a *dfs.Attr) bool {
+	_, has := slices.BinarySearch(g.Reply.GetFolders(), uint64(a.Ino))
+	return has || g.Reply == nil && a.Area == a.Ino
+}
+
+// Newer reports whether a folder has been shared since the time. For the top, those above it count too.
+func (g Grants) Newer(a *dfs.Attr) bool {
+	_, has := slices.BinarySearch(g.Reply.GetNewer(), uint64(a.Ino))
+	return has
+}
+
+// Vacant returns the paths of the keys and buckets since the time whose folder is gone.
+func (g Grants) Vacant() [][]byte { return g.Reply.GetVacant() }
+
+// Granted asks the leader.
+func Granted(ctx context.Context, admin *adminclient.Client, top dfs.Ino, since time.Time) (g Grants, _ error) {
 	err := admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		reply, err = mirrorpb.NewMirrorsClient(conn).Grants(ctx, &mirrorpb.GrantsRequest{Top: uint64(top), SinceNanos: since.UnixNano()})
+		g.Reply, err = mirrorpb.NewMirrorsClient(conn).Grants(ctx, &mirrorpb.GrantsRequest{Top: uint64(top), SinceNanos: since.UnixNano()})
 		return err
 	})
 	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unimplemented {
-		return func(a *dfs.Attr) bool { return a.Area == a.Ino }, nil, nil
+		return Grants{}, nil
 	}
-	return func(a *dfs.Attr) bool {
-		_, has := slices.BinarySearch(reply.Folders, uint64(a.Ino))
-		return has
-	}, reply.GetVacant(), err
+	return g, err
 }

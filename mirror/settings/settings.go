@@ -35,13 +35,26 @@ var root = dfs.Cred{Checked: true}
 // Apply sets all that it can below the folder top, and may be repeated. refused has what the cluster does not take.
 // After a failure, such as a silent leader, a repetition may set more. It sets nothing outside top.
 func Apply(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
-	return change(ctx, admin, fs, top, encoded, nil, false)
+	return change(ctx, admin, fs, top, encoded, nil, setting)
 }
+
+// Add is Apply that leaves a bucket which exists as it is. Somebody may have taken a grant back since.
+func Add(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) (refused []error, failure error) {
+	return change(ctx, admin, fs, top, encoded, nil, adding)
+}
+
+type mode int
+
+const (
+	setting mode = iota
+	adding
+	lifting
+)
 
 // Replace is Apply for a mirror, whose present settings are own. It also ends the schedules that the source lacks, and makes the
 // source's subvolumes: a failback could follow no move and no link across those.
 func Replace(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, own, encoded []byte) (refused []error, failure error) {
-	return change(ctx, admin, fs, top, encoded, decode(own), false)
+	return change(ctx, admin, fs, top, encoded, decode(own), setting)
 }
 
 // decode leaves it to Apply to report damage.
@@ -69,9 +82,37 @@ func WithoutExcluded(ctx context.Context, fs *client.FS, top dfs.Ino, encoded []
 		}
 		return false
 	}
-	s.Trash, s.Schedules, s.HistoryLimits = drop(s.Trash, leftOut), drop(s.Schedules, leftOut), drop(s.HistoryLimits, leftOut)
-	s.Aging, s.Quotas, s.Buckets = drop(s.Aging, leftOut), drop(s.Quotas, leftOut), drop(s.Buckets, leftOut)
 	s.Versioned = slices.DeleteFunc(s.Versioned, leftOut)
+	return without(s, leftOut)
+}
+
+// WithoutMoved drops the settings of each path that was another folder in an earlier snapshot than in the one that they are for.
+func WithoutMoved(ctx context.Context, fs *client.FS, earlier, theirs dfs.Ino, encoded []byte) (_ []byte, dropped []error, failure error) {
+	s := &mirrorpb.Settings{}
+	if proto.Unmarshal(encoded, s) != nil { // Apply says so
+		return encoded, nil, nil
+	}
+	folderAt := func(top dfs.Ino, at []byte) dfs.Ino {
+		ino, err := find(ctx, fs, top, string(at))
+		if err != nil && !errors.Is(err, dfs.ENOENT) && !errors.Is(err, dfs.ENOTDIR) {
+			failure = err
+		}
+		return ino.Real()
+	}
+	encoded = without(s, func(at []byte) bool {
+		was := folderAt(earlier, at)
+		other := was != 0 && was != folderAt(theirs, at)
+		if other {
+			dropped = append(dropped, fmt.Errorf("a quota, rule or bucket of %.200q: another folder had that path then", at))
+		}
+		return other
+	})
+	return encoded, dropped, failure
+}
+
+func without(s *mirrorpb.Settings, at func([]byte) bool) (encoded []byte) {
+	s.Trash, s.Schedules, s.HistoryLimits = drop(s.Trash, at), drop(s.Schedules, at), drop(s.HistoryLimits, at)
+	s.Aging, s.Quotas, s.Buckets = drop(s.Aging, at), drop(s.Quotas, at), drop(s.Buckets, at)
 	encoded, _ = proto.Marshal(s) // what was just decoded can be encoded
 	return encoded
 }
@@ -119,37 +160,19 @@ func lackingClass(b *metapb.Bucket, m *dfs.ClusterMap) error {
 	return nil
 }
 
-const blockAll = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>" +
-	"<BlockPublicPolicy>true</BlockPublicPolicy><RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>"
-
-// Disarm returns settings whose buckets block public access and let nothing expire, and the names of these. It is for files of
-// another moment or place than the rules were written for.
-func Disarm(encoded []byte) (_ []byte, names []string) {
-	s := &mirrorpb.Settings{}
-	if proto.Unmarshal(encoded, s) != nil { // Apply says so
-		return encoded, nil
+// Lift removes settings, but for schedules that have snapshots, and aging. A former source must take what its successor has
+// allowed, and must not publish it by a bucket that is gone there. Only a successor that is a root has taken over the quotas of users and groups.
+func Lift(ctx context.Context, admin *adminclient.Client, fs *client.FS, top, successor dfs.Ino, encoded []byte) error {
+	if s := new(mirrorpb.Settings); successor != dfs.RootIno && proto.Unmarshal(encoded, s) == nil {
+		s.Quotas = slices.DeleteFunc(s.Quotas, func(q *mirrorpb.Settings_Quota) bool { return q.Kind != uint32(adminpb.Quota_FOLDER) })
+		encoded, _ = proto.Marshal(s) // what was just decoded can be encoded
 	}
-	for _, x := range s.Buckets {
-		if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil {
-			proto.Merge(b, &metapb.Bucket{Settings: map[string][]byte{"block": []byte(blockAll)}})
-			disableLifecycle(b)
-			names = append(names, b.Name)
-			x.Bucket, _ = proto.Marshal(b) // what was just decoded can be encoded
-		}
-	}
-	encoded, _ = proto.Marshal(s)
-	return encoded, names
-}
-
-// Lift removes settings, but for schedules that have snapshots, aging and the quotas of users. A former source must take what its successor has
-// allowed, and must not publish it by a bucket that is gone there.
-func Lift(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte) error {
-	refused, failure := change(ctx, admin, fs, top, encoded, nil, true)
+	refused, failure := change(ctx, admin, fs, top, encoded, nil, lifting)
 	return errors.Join(append(refused, failure)...)
 }
 
-func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte, replaced *mirrorpb.Settings, lift bool) (refused []error, failure error) {
-	s := &mirrorpb.Settings{}
+func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top dfs.Ino, encoded []byte, replaced *mirrorpb.Settings, how mode) (refused []error, failure error) {
+	s, lift := &mirrorpb.Settings{}, how == lifting
 	if err := proto.Unmarshal(encoded, s); err != nil {
 		return []error{fmt.Errorf("the settings are damaged: %w", err)}, nil
 	}
@@ -207,8 +230,8 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 		})
 	}
 	for _, q := range s.Quotas { // last, since the end of a quota ends a border that nothing else needs
-		if lift && q.Kind == uint32(adminpb.Quota_FOLDER) {
-			q = &mirrorpb.Settings_Quota{Kind: q.Kind, Path: q.Path}
+		if lift {
+			q = &mirrorpb.Settings_Quota{Kind: q.Kind, Number: q.Number, Path: q.Path}
 		}
 		set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
 			return setQuota(ctx, conn, folder, q)
@@ -229,7 +252,7 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 		set("the bucket", unless(lift, x.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
 			b, err := bucketBelow(home, s, x)
 			if err == nil {
-				err = putBucket(ctx, conn, b, lift)
+				err = putBucket(ctx, conn, b, how)
 			}
 			if err != nil || lift {
 				return err
@@ -261,15 +284,16 @@ func unless[T any](lift bool, value T) (none T) {
 	return value
 }
 
-// find follows no symlink.
+// find follows no symlink, and enters no history from outside.
 func find(ctx context.Context, fs *client.FS, at dfs.Ino, below string) (dfs.Ino, error) {
 	for name := range strings.FieldsFuncSeq(path.Clean("/"+below), func(r rune) bool { return r == '/' }) {
 		a, err := fs.Lookup(ctx, root, at, name)
 		if err != nil {
 			return 0, err
-		} else if at = a.Ino; !a.IsDir() || at.IsHidden() {
+		} else if !a.IsDir() || a.Ino.IsHidden() && !at.InSnapshot() {
 			return 0, dfs.ENOTDIR
 		}
+		at = a.Ino
 	}
 	return at, nil
 }
@@ -335,7 +359,7 @@ func bucketBelow(top string, s *mirrorpb.Settings, x *mirrorpb.Settings_Bucket) 
 }
 
 // putBucket also updates a bucket of that name on the same folder.
-func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, remove bool) error {
+func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, how mode) error {
 	objects := metapb.NewObjectsClient(conn)
 	for from, more := uint64(0), true; more; {
 		page, err := objects.Buckets(ctx, &metapb.RegistryPage{From: from})
@@ -345,13 +369,15 @@ func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, rem
 		for _, have := range page.Buckets {
 			if have.Name == b.Name && string(have.Path) != string(b.Path) {
 				return status.Errorf(codes.FailedPrecondition, "%.200q has the name %s already", have.Path, b.Name)
+			} else if have.Name == b.Name && how == adding {
+				return nil
 			} else if have.Name == b.Name {
 				b.Revision, b.Made = have.Revision, have.Made
 			}
 		}
 		from, more = page.Next, page.Next != 0
 	}
-	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: remove})
+	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: how == lifting})
 	if err != nil {
 		return err
 	}

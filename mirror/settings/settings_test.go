@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
@@ -29,6 +30,18 @@ func TestNothingExpiresInABucketThatHasLostItsVersions(t *testing.T) {
 		b, err := bucketBelow("/", &mirrorpb.Settings{Versioned: [][]byte{[]byte("/box")}}, &mirrorpb.Settings_Bucket{Path: []byte(at), Bucket: stored})
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%s: %v, %v", at, b, err)
+		}
+	}
+}
+
+func TestSuspendedPolicyOnlyDenies(t *testing.T) {
+	const rest = `"Action":"s3:GetObject","Resource":"arn:aws:s3:::box/*"}`
+	text := suspend([]byte(`{"Statement":[{"Effect":"Allow","Principal":"*",` + rest + `,{"Effect":"Deny","Principal":{"AWS":"eve"},` + rest + `]}`))
+	p, err := policy.Parse(suspend(text), "box")
+	for caller, want := range map[string]policy.Effect{"bob": policy.Silent, "eve": policy.Deny} {
+		r := &policy.Request{Caller: caller, Actions: []string{"s3:GetObject"}, Resource: "box/f", Values: func(string, string) []string { return []string{"2026-01-01T00:00:00Z"} }}
+		if got := p.Decide(r); got != want || err != nil {
+			t.Errorf("%s says %q to %s: %v", text, got, caller, err)
 		}
 	}
 }

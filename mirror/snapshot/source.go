@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"path"
 
 	"golang.org/x/sync/errgroup"
@@ -23,6 +24,7 @@ type Pages func(context.Context, *mirrorpb.DeltaRequest) (*mirrorpb.DeltaReply, 
 const (
 	recordsAhead = 1024
 	rangesMax    = 1 << 23 // of one file
+	arrivalsMax  = 1 << 22 // for Stayed
 )
 
 var errImpossible = errors.New("the source has sent an impossible delta")
@@ -96,6 +98,44 @@ func (d *Delta) Count(ctx context.Context) (files, bytes uint64, err error) {
 		return nil
 	})
 	return files, bytes, err
+}
+
+// Stayed returns a test of whether a name in a folder leads to the same inode in both snapshots. It is only for folders whose
+// whole path passes that test. It is nil if the delta cannot tell.
+func (d *Delta) Stayed(ctx context.Context) (func(folder uint64, name string) bool, error) {
+	if !d.Based() {
+		return nil, nil
+	}
+	type entry struct {
+		folder uint64
+		name   string
+	}
+	var entered []uint64 // 0: a folder that has arrived, or is below one
+	seed, arrived, tooMany := maphash.MakeSeed(), map[uint64]bool{}, errors.New("too many new names")
+	err := d.each(ctx, func(c *mirrorpb.Change) error {
+		last, ino := len(entered)-1, c.Ino
+		switch {
+		case last < 0 && c.Kind != mirrorpb.Change_ENTER || last >= tree.DepthMax:
+			return errImpossible
+		case len(arrived) > arrivalsMax:
+			return tooMany
+		case last < 0 || c.Kind == mirrorpb.Change_MORE || c.Kind == mirrorpb.Change_REMOVE:
+		case c.Kind == mirrorpb.Change_LEAVE:
+			entered = entered[:last]
+		case entered[last] == 0:
+			ino = 0
+		case c.Origin != mirrorpb.Change_SAME || c.Kind == mirrorpb.Change_UNKNOWN:
+			ino, arrived[maphash.Comparable(seed, entry{entered[last], string(c.Name)})] = 0, true
+		}
+		if c.Kind == mirrorpb.Change_ENTER {
+			entered = append(entered, ino)
+		}
+		return nil
+	})
+	if errors.Is(err, tooMany) {
+		return nil, nil
+	}
+	return func(folder uint64, name string) bool { return !arrived[maphash.Comparable(seed, entry{folder, name})] }, err
 }
 
 // Options says how to read.

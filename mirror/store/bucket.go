@@ -106,6 +106,20 @@ func (b *bucket) List(ctx context.Context, dir string) (names []string, err erro
 	return names, context.Cause(ctx) // the listing ends silently with ctx
 }
 
+func (b *bucket) Sizes(ctx context.Context, dir string, names []string) (sizes []int64, _ error) {
+	listed := map[string]int64{}
+	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/", Recursive: true}) {
+		if object.Err != nil {
+			return nil, b.explain(ctx, "list", dir, object.Err)
+		}
+		listed[object.Key] = object.Size
+	}
+	for _, name := range names {
+		sizes = append(sizes, listed[b.prefix+name])
+	}
+	return sizes, context.Cause(ctx)
+}
+
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	return unlessMissing(b.explain(ctx, "remove", name, b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})))
 }

@@ -166,6 +166,20 @@ func (f *folder) List(ctx context.Context, dir string) ([]string, error) {
 	return names, nil
 }
 
+func (f *folder) Sizes(ctx context.Context, _ string, names []string) ([]int64, error) {
+	sizes := make([]int64, len(names))
+	for i, name := range names {
+		if err := f.call(ctx, func() error {
+			info, err := f.fs.Stat(path.Join(f.root, name))
+			sizes[i] = info.Size
+			return unlessMissing(err)
+		}); err != nil {
+			return nil, err
+		}
+	}
+	return sizes, nil
+}
+
 // Remove syncs, since a lock that comes back after a loss of power would stop `restic prune`.
 func (f *folder) Remove(ctx context.Context, name string) error {
 	return f.call(ctx, func() error {

@@ -34,6 +34,8 @@ type Store interface {
 	ReadAt(ctx context.Context, name string, p []byte, off int64) error
 	// List returns the files directly in a folder, without its name. A missing folder is empty.
 	List(ctx context.Context, dir string) ([]string, error)
+	// Sizes returns the lengths of many files, whose names all begin with one folder. A missing file has 0.
+	Sizes(ctx context.Context, dir string, names []string) ([]int64, error)
 	// Remove succeeds also if the file is missing.
 	Remove(ctx context.Context, name string) error
 	// String names the place, for messages.

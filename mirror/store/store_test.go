@@ -65,7 +65,7 @@ func fakeBucket() http.HandlerFunc {
 			fmt.Fprint(w, "<ListBucketResult>")
 			for key := range objects {
 				if strings.HasPrefix(key, r.FormValue("prefix")) {
-					fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", key)
+					fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", key, len(objects[key]))
 				}
 			}
 			fmt.Fprint(w, "</ListBucketResult>")
@@ -95,6 +95,9 @@ func TestStoresKeepFiles(t *testing.T) {
 		}
 		if names, err := s.List(ctx, "a"); err != nil || !slices.Equal(names, []string{"one"}) {
 			t.Errorf("%s: List = %q, %v", s, names, err)
+		}
+		if sizes, err := s.Sizes(ctx, "a", []string{"a/b/two", "a/c/none"}); err != nil || !slices.Equal(sizes, []int64{5, 0}) {
+			t.Errorf("%s: Sizes = %v, %v", s, sizes, err)
 		}
 		if data, err := s.Get(ctx, "a/one", 5); err != nil || string(data) != "hello" {
 			t.Errorf("%s: Get = %q, %v", s, data, err)

@@ -29,3 +29,8 @@ func isAction(pattern string) bool {
 	}
 	return among("s3:", objectActions) || among("s3:", bucketActions) || among("s3:Get", settings) || among("s3:Put", settings)
 }
+
+// administers reports whether an action deletes a bucket or changes its settings.
+func administers(action string) bool {
+	return strings.Contains(action, "DeleteBucket") || slices.Contains(settings, strings.TrimPrefix(action, "s3:Put"))
+}

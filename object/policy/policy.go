@@ -50,6 +50,8 @@ type Request struct {
 	Actions  []string // all names of the action, such as s3:GetObject and s3:GetObjectVersion
 	Denied   []string // further names, which count only for a Deny that lists them
 	Resource string   // BUCKET, or BUCKET/KEY
+	Snapshot bool     // BUCKET names a snapshot, which is found with dots and with dashes
+	Trimmed  bool     // the key may have had slashes at its beginning
 	// Values returns what a condition compares. name is in lower case, and tag is what follows its slash.
 	Values func(name, tag string) []string
 	// Unknown reports whether a value exists and cannot be known, such as the address behind a proxy that nobody trusts.
@@ -195,6 +197,25 @@ func (p Policy) MayDeny(caller, action string) bool {
 	})
 }
 
+// Guards reports whether a Deny may concern a bucket or a resource with a prefix, and would miss them under another name.
+func (p Policy) Guards(bucket, prefix string) bool {
+	all := func(pattern string) bool { return strings.TrimPrefix(pattern, arnPrefix) == "*" }
+	byName := func(c condition) bool { return c.name == "s3:prefix" || c.name == "s3:x-amz-copy-source" }
+	touches := func(pattern string) bool {
+		pattern = strings.TrimPrefix(pattern, arnPrefix)
+		if i := strings.IndexAny(pattern, "*?$"); i >= 0 && strings.HasPrefix(prefix, pattern[:i]) {
+			return true
+		}
+		return pattern == bucket || strings.HasPrefix(pattern, prefix)
+	}
+	return slices.ContainsFunc(p, func(s statement) bool {
+		if s.Effect != Deny || s.ofKey && (s.Principal == nil || slices.ContainsFunc(s.Resource, all) && !slices.ContainsFunc(s.conditions, byName)) {
+			return false
+		}
+		return len(s.NotResource) > 0 || slices.ContainsFunc(s.Resource, touches)
+	})
+}
+
 // HasConditions reports whether Decide may ask for values of a request.
 func (p Policy) HasConditions() bool {
 	return slices.ContainsFunc(p, func(s statement) bool { return len(s.conditions) > 0 })
@@ -230,8 +251,16 @@ func (s *statement) concerns(r *Request) bool {
 	}
 	resource := func(pattern string) bool {
 		pattern, known := expand(strings.TrimPrefix(pattern, arnPrefix), r.Caller)
-		// In MinIO, a key that may do something with BUCKET/* may also do it with the bucket.
-		return known && (matches(pattern, r.Resource) || s.ofKey && !strings.Contains(r.Resource, "/") && matches(pattern, r.Resource+"/"))
+		name, restricts := r.Resource, (s.Effect == Deny) == (len(s.Resource) > 0) // a match takes rights away
+		if bucket, key, _ := strings.Cut(pattern, "/"); r.Trimmed && restricts && strings.HasPrefix(key, "/") && !matches(pattern, name) {
+			pattern = bucket + "/" + strings.TrimLeft(key, "/")
+		}
+		if r.Snapshot && restricts && matches(dashed(pattern), dashed(name)) {
+			return known
+		}
+		// Policies from MinIO rely on BUCKET/* to cover the bucket too. That must not let a key publish or reconfigure it.
+		widens := s.ofKey && !strings.Contains(name, "/") && (restricts || !slices.ContainsFunc(r.Actions, administers))
+		return known && (matches(pattern, name) || widens && matches(pattern, name+"/"))
 	}
 	fails := func(c condition) bool {
 		if r.Unknown != nil && r.Unknown(c.name) {
@@ -241,6 +270,15 @@ func (s *statement) concerns(r *Request) bool {
 	}
 	return covers(s.Principal, s.NotPrincipal, caller) && (covers(s.Action, s.NotAction, action) || s.Effect == Deny && slices.ContainsFunc(s.Action, denied)) &&
 		covers(s.Resource, s.NotResource, resource) && !slices.ContainsFunc(s.conditions, fails)
+}
+
+// dashed replaces the dots in the bucket of a resource, and ends a bucket without a key with a slash.
+func dashed(resource string) string {
+	bucket, key, deep := strings.Cut(resource, "/")
+	if !deep && strings.HasSuffix(bucket, "*") {
+		key = "*"
+	}
+	return strings.ReplaceAll(bucket, ".", "-") + "/" + key
 }
 
 // expand puts the id of a key in the place of the variables. They have no value for an anonymous caller.

@@ -78,3 +78,17 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		}
 	}
 }
+
+func TestPatternOfObjectsGrantsNoAdministration(t *testing.T) {
+	for _, effect := range []Effect{Allow, Deny} {
+		p, err := ParseForKey([]byte(`{"Statement":{"Effect":"` + effect + `","Action":"s3:*","Resource":"arn:aws:s3:::box/*"}}`))
+		for action, granted := range map[string]bool{
+			"ListBucket": true, "GetBucketLocation": true, "CreateBucket": true,
+			"PutBucketPolicy": false, "PutBucketVersioning": false, "PutLifecycleConfiguration": false, "DeleteBucket": false, "DeleteBucketPolicy": false,
+		} {
+			if got := p.Decide(&Request{Actions: []string{"s3:" + action}, Resource: "box"}); err != nil || (got == effect) != (granted || effect == Deny) {
+				t.Errorf("%s of %s: %q, %v", effect, action, got, err)
+			}
+		}
+	}
+}

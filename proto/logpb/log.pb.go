@@ -7263,6 +7263,7 @@ type Publish_OldRights struct {
 	Closed        uint32                 `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
 	Restores      bool                   `protobuf:"varint,5,opt,name=restores,proto3" json:"restores,omitempty"`
 	Uid           uint32                 `protobuf:"varint,6,opt,name=uid,proto3" json:"uid,omitempty"`
+	Version       uint64                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7335,6 +7336,13 @@ func (x *Publish_OldRights) GetRestores() bool {
 func (x *Publish_OldRights) GetUid() uint32 {
 	if x != nil {
 		return x.Uid
+	}
+	return 0
+}
+
+func (x *Publish_OldRights) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -7830,7 +7838,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\xc7\x05\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\xe1\x05\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -7850,14 +7858,15 @@ const file_log_proto_rawDesc = "" +
 	"\x05parts\x18\x0f \x03(\v2\x14.dfs.log.v1.EntranceR\x05parts\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\x1a\x89\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x1a\xa3\x01\n" +
 	"\tOldRights\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
 	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
 	"\x06closed\x18\x04 \x01(\rR\x06closed\x12\x1a\n" +
 	"\brestores\x18\x05 \x01(\bR\brestores\x12\x10\n" +
-	"\x03uid\x18\x06 \x01(\rR\x03uid\"\xfa\x01\n" +
+	"\x03uid\x18\x06 \x01(\rR\x03uid\x12\x18\n" +
+	"\aversion\x18\a \x01(\x04R\aversion\"\xfa\x01\n" +
 	"\tUnpublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x16\n" +

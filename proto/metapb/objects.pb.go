@@ -550,8 +550,9 @@ type FindObjectReply struct {
 	Marker        bool                   `protobuf:"varint,14,opt,name=marker,proto3" json:"marker,omitempty"`   // with ENOENT: that version is a delete marker
 	Lock          *ObjectLock            `protobuf:"bytes,15,opt,name=lock,proto3" json:"lock,omitempty"`
 	About         *AboutBucket           `protobuf:"bytes,16,opt,name=about,proto3" json:"about,omitempty"`
-	Old           bool                   `protobuf:"varint,17,opt,name=old,proto3" json:"old,omitempty"`       // it is not the current version
-	Stored        uint32                 `protobuf:"varint,18,opt,name=stored,proto3" json:"stored,omitempty"` // the layout of its first bytes, if the cluster has storage classes
+	Old           bool                   `protobuf:"varint,17,opt,name=old,proto3" json:"old,omitempty"`                        // it is not the current version
+	Stored        uint32                 `protobuf:"varint,18,opt,name=stored,proto3" json:"stored,omitempty"`                  // the layout of its first bytes, if the cluster has storage classes
+	MovedAt       int64                  `protobuf:"varint,19,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"` // the last second in which one of its folders was renamed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +709,13 @@ func (x *FindObjectReply) GetOld() bool {
 func (x *FindObjectReply) GetStored() uint32 {
 	if x != nil {
 		return x.Stored
+	}
+	return 0
+}
+
+func (x *FindObjectReply) GetMovedAt() int64 {
+	if x != nil {
+		return x.MovedAt
 	}
 	return 0
 }
@@ -986,7 +994,7 @@ func (x *SetVersioningRequest) GetVersioning() *Versioning {
 	return nil
 }
 
-// OldRights bounds the permissions of a copy from a snapshot. See meta.OldRights.
+// OldRights bounds the permissions of a copy from a snapshot. See access.OldRights.
 type OldRights struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
@@ -995,6 +1003,7 @@ type OldRights struct {
 	Closed        uint32                 `protobuf:"varint,4,opt,name=closed,proto3" json:"closed,omitempty"`
 	Restores      bool                   `protobuf:"varint,5,opt,name=restores,proto3" json:"restores,omitempty"`
 	Uid           uint32                 `protobuf:"varint,6,opt,name=uid,proto3" json:"uid,omitempty"`
+	Version       uint64                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1067,6 +1076,13 @@ func (x *OldRights) GetRestores() bool {
 func (x *OldRights) GetUid() uint32 {
 	if x != nil {
 		return x.Uid
+	}
+	return 0
+}
+
+func (x *OldRights) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -2575,7 +2591,7 @@ const file_objects_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
 	"\x05about\x18\t \x01(\bR\x05aboutB\n" +
 	"\n" +
-	"\b_copy_to\"\xb8\x04\n" +
+	"\b_copy_to\"\xd3\x04\n" +
 	"\x0fFindObjectReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x12\n" +
@@ -2595,7 +2611,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x04lock\x18\x0f \x01(\v2\x17.dfs.meta.v1.ObjectLockR\x04lock\x12.\n" +
 	"\x05about\x18\x10 \x01(\v2\x18.dfs.meta.v1.AboutBucketR\x05about\x12\x10\n" +
 	"\x03old\x18\x11 \x01(\bR\x03old\x12\x16\n" +
-	"\x06stored\x18\x12 \x01(\rR\x06stored\"\x9d\x01\n" +
+	"\x06stored\x18\x12 \x01(\rR\x06stored\x12\x19\n" +
+	"\bmoved_at\x18\x13 \x01(\x03R\amovedAt\"\x9d\x01\n" +
 	"\vAboutBucket\x127\n" +
 	"\n" +
 	"versioning\x18\x01 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
@@ -2621,14 +2638,15 @@ const file_objects_proto_rawDesc = "" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x127\n" +
 	"\n" +
 	"versioning\x18\x03 \x01(\v2\x17.dfs.meta.v1.VersioningR\n" +
-	"versioning\"\x89\x01\n" +
+	"versioning\"\xa3\x01\n" +
 	"\tOldRights\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x10\n" +
 	"\x03acl\x18\x03 \x01(\fR\x03acl\x12\x16\n" +
 	"\x06closed\x18\x04 \x01(\rR\x06closed\x12\x1a\n" +
 	"\brestores\x18\x05 \x01(\bR\brestores\x12\x10\n" +
-	"\x03uid\x18\x06 \x01(\rR\x03uid\"}\n" +
+	"\x03uid\x18\x06 \x01(\rR\x03uid\x12\x18\n" +
+	"\aversion\x18\a \x01(\x04R\aversion\"}\n" +
 	"\x11HoldObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +

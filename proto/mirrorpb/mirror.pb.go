@@ -433,7 +433,7 @@ func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlRequest_Verb.Descriptor instead.
 func (ControlRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{25, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{26, 0}
 }
 
 type DeltaRequest struct {
@@ -1684,6 +1684,7 @@ type State struct {
 	Question      State_Question         `protobuf:"varint,32,opt,name=question,proto3,enum=dfs.mirror.v1.State_Question" json:"question,omitempty"` // of the error
 	Unheld        string                 `protobuf:"bytes,33,opt,name=unheld,proto3" json:"unheld,omitempty"`                                        // of a mirror: a storage policy that a folder has not got. It stays until an ACCEPT
 	Versioned     bool                   `protobuf:"varint,34,opt,name=versioned,proto3" json:"versioned,omitempty"`                                 // the source has folders with versioning
+	Undone        *Pair                  `protobuf:"bytes,35,opt,name=undone,proto3" json:"undone,omitempty"`                                        // the last round before a promotion went back. It only shows which inodes are the same
 	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1943,11 +1944,71 @@ func (x *State) GetVersioned() bool {
 	return false
 }
 
+func (x *State) GetUndone() *Pair {
+	if x != nil {
+		return x.Undone
+	}
+	return nil
+}
+
 func (x *State) GetMayOpen() bool {
 	if x != nil {
 		return x.MayOpen
 	}
 	return false
+}
+
+// Pair is two snapshots with the same tree.
+type Pair struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        uint64                 `protobuf:"varint,1,opt,name=source,proto3" json:"source,omitempty"`
+	Own           uint64                 `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pair) Reset() {
+	*x = Pair{}
+	mi := &file_mirror_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pair) ProtoMessage() {}
+
+func (x *Pair) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pair.ProtoReflect.Descriptor instead.
+func (*Pair) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Pair) GetSource() uint64 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *Pair) GetOwn() uint64 {
+	if x != nil {
+		return x.Own
+	}
+	return 0
 }
 
 type Round struct {
@@ -1965,7 +2026,7 @@ type Round struct {
 
 func (x *Round) Reset() {
 	*x = Round{}
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2038,7 @@ func (x *Round) String() string {
 func (*Round) ProtoMessage() {}
 
 func (x *Round) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2051,7 @@ func (x *Round) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Round.ProtoReflect.Descriptor instead.
 func (*Round) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{13}
+	return file_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Round) GetTo() *Snapshot {
@@ -2056,7 +2117,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2129,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2142,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{14}
+	return file_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Progress) GetStep() string {
@@ -2147,7 +2208,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2220,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2233,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{15}
+	return file_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HoldRequest) GetCopy() uint64 {
@@ -2269,14 +2330,14 @@ func (x *HoldRequest) GetAdvanced() bool {
 type GrantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Top           uint64                 `protobuf:"varint,1,opt,name=top,proto3" json:"top,omitempty"`
-	SinceNanos    int64                  `protobuf:"varint,2,opt,name=since_nanos,json=sinceNanos,proto3" json:"since_nanos,omitempty"` // older keys and buckets are left out of vacant
+	SinceNanos    int64                  `protobuf:"varint,2,opt,name=since_nanos,json=sinceNanos,proto3" json:"since_nanos,omitempty"` // older mounts, keys and buckets are left out of vacant and newer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GrantsRequest) Reset() {
 	*x = GrantsRequest{}
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2349,7 @@ func (x *GrantsRequest) String() string {
 func (*GrantsRequest) ProtoMessage() {}
 
 func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2362,7 @@ func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
 func (*GrantsRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{16}
+	return file_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GrantsRequest) GetTop() uint64 {
@@ -2323,13 +2384,14 @@ type GrantsReply struct {
 	Folders       []uint64               `protobuf:"varint,1,rep,packed,name=folders,proto3" json:"folders,omitempty"` // in order
 	Example       []byte                 `protobuf:"bytes,2,opt,name=example,proto3" json:"example,omitempty"`         // the path of one, below the top
 	Vacant        [][]byte               `protobuf:"bytes,3,rep,name=vacant,proto3" json:"vacant,omitempty"`           // paths of keys and buckets whose folder is gone. The next one there takes over
+	Newer         []uint64               `protobuf:"varint,4,rep,packed,name=newer,proto3" json:"newer,omitempty"`     // in order: the folders that were first shared since that time. The top stands for those above it too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GrantsReply) Reset() {
 	*x = GrantsReply{}
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2403,7 @@ func (x *GrantsReply) String() string {
 func (*GrantsReply) ProtoMessage() {}
 
 func (x *GrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2416,7 @@ func (x *GrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsReply.ProtoReflect.Descriptor instead.
 func (*GrantsReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17}
+	return file_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GrantsReply) GetFolders() []uint64 {
@@ -2378,6 +2440,13 @@ func (x *GrantsReply) GetVacant() [][]byte {
 	return nil
 }
 
+func (x *GrantsReply) GetNewer() []uint64 {
+	if x != nil {
+		return x.Newer
+	}
+	return nil
+}
+
 type InheritRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
@@ -2390,7 +2459,7 @@ type InheritRequest struct {
 
 func (x *InheritRequest) Reset() {
 	*x = InheritRequest{}
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2471,7 @@ func (x *InheritRequest) String() string {
 func (*InheritRequest) ProtoMessage() {}
 
 func (x *InheritRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2484,7 @@ func (x *InheritRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritRequest.ProtoReflect.Descriptor instead.
 func (*InheritRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{18}
+	return file_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InheritRequest) GetFolder() uint64 {
@@ -2454,7 +2523,7 @@ type InheritReply struct {
 
 func (x *InheritReply) Reset() {
 	*x = InheritReply{}
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2535,7 @@ func (x *InheritReply) String() string {
 func (*InheritReply) ProtoMessage() {}
 
 func (x *InheritReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2548,7 @@ func (x *InheritReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritReply.ProtoReflect.Descriptor instead.
 func (*InheritReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19}
+	return file_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 type HoldReply struct {
@@ -2493,16 +2562,18 @@ type HoldReply struct {
 	Closed        bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                  // the folder keeps some users out
 	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"`     // a folder above it does
 	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`                               // only its owner can enter the folder
-	PrivateAbove  bool                   `protobuf:"varint,12,opt,name=private_above,json=privateAbove,proto3" json:"private_above,omitempty"` // a folder above it admits only those whom it names
+	PrivateAbove  bool                   `protobuf:"varint,12,opt,name=private_above,json=privateAbove,proto3" json:"private_above,omitempty"` // a folder above it admits only root
+	GatesAbove    string                 `protobuf:"bytes,15,opt,name=gates_above,json=gatesAbove,proto3" json:"gates_above,omitempty"`        // for a backup with closed_above: access.FormatGates of those folders, unless that is long
 	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                            // the newest one
 	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`           // from this snapshot on, the folder is read-only; 0: it is not
+	Rewound       bool                   `protobuf:"varint,16,opt,name=rewound,proto3" json:"rewound,omitempty"`                               // it has never had the first snapshot of keep, as after a return to an image of its disks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2585,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2598,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{20}
+	return file_mirror_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HoldReply) GetOrigin() *Origin {
@@ -2600,6 +2671,13 @@ func (x *HoldReply) GetPrivateAbove() bool {
 	return false
 }
 
+func (x *HoldReply) GetGatesAbove() string {
+	if x != nil {
+		return x.GatesAbove
+	}
+	return ""
+}
+
 func (x *HoldReply) GetAuthority() string {
 	if x != nil {
 		return x.Authority
@@ -2612,6 +2690,13 @@ func (x *HoldReply) GetDemotedAt() uint64 {
 		return x.DemotedAt
 	}
 	return 0
+}
+
+func (x *HoldReply) GetRewound() bool {
+	if x != nil {
+		return x.Rewound
+	}
+	return false
 }
 
 // Settings is what no snapshot has of a tree. Paths are relative to its top.
@@ -2635,7 +2720,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2732,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2745,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21}
+	return file_mirror_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Settings) GetQuotas() []*Settings_Quota {
@@ -2757,7 +2842,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2854,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2867,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22}
+	return file_mirror_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListRequest) GetAfter() uint64 {
@@ -2811,7 +2896,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +2908,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +2921,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23}
+	return file_mirror_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListReply) GetCopies() []*Copy {
@@ -2880,7 +2965,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +2977,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +2990,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{24}
+	return file_mirror_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AddRequest) GetKind() Copy_Kind {
@@ -2955,7 +3040,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3052,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3065,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{25}
+	return file_mirror_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ControlRequest) GetCopy() uint64 {
@@ -3021,7 +3106,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3118,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3131,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{26}
+	return file_mirror_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClaimRequest) GetCopy() uint64 {
@@ -3074,7 +3159,7 @@ type ClaimReply struct {
 
 func (x *ClaimReply) Reset() {
 	*x = ClaimReply{}
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3171,7 @@ func (x *ClaimReply) String() string {
 func (*ClaimReply) ProtoMessage() {}
 
 func (x *ClaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3184,7 @@ func (x *ClaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimReply.ProtoReflect.Descriptor instead.
 func (*ClaimReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{27}
+	return file_mirror_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClaimReply) GetCopy() *Copy {
@@ -3140,7 +3225,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3152,7 +3237,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +3250,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{28}
+	return file_mirror_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReportRequest) GetCopy() uint64 {
@@ -3247,7 +3332,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3344,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3357,7 @@ func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Quota.ProtoReflect.Descriptor instead.
 func (*Settings_Quota) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 0}
 }
 
 func (x *Settings_Quota) GetKind() uint32 {
@@ -3342,7 +3427,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3439,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3452,7 @@ func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Trash.ProtoReflect.Descriptor instead.
 func (*Settings_Trash) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 1}
 }
 
 func (x *Settings_Trash) GetPath() []byte {
@@ -3404,7 +3489,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3501,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3514,7 @@ func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Schedule.ProtoReflect.Descriptor instead.
 func (*Settings_Schedule) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 2}
 }
 
 func (x *Settings_Schedule) GetPath() []byte {
@@ -3477,7 +3562,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3489,7 +3574,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3502,7 +3587,7 @@ func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_HistoryLimit.ProtoReflect.Descriptor instead.
 func (*Settings_HistoryLimit) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 3}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 3}
 }
 
 func (x *Settings_HistoryLimit) GetPath() []byte {
@@ -3529,7 +3614,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3626,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3639,7 @@ func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Bucket.ProtoReflect.Descriptor instead.
 func (*Settings_Bucket) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 4}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 4}
 }
 
 func (x *Settings_Bucket) GetPath() []byte {
@@ -3582,7 +3667,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3679,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3692,7 @@ func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
 func (*Settings_Aging) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21, 5}
+	return file_mirror_proto_rawDescGZIP(), []int{22, 5}
 }
 
 func (x *Settings_Aging) GetPath() []byte {
@@ -3803,7 +3888,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\x9d\t\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xca\t\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3842,7 +3927,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x0eother_excluded\x18\x1f \x01(\x04R\rotherExcluded\x129\n" +
 	"\bquestion\x18  \x01(\x0e2\x1d.dfs.mirror.v1.State.QuestionR\bquestion\x12\x16\n" +
 	"\x06unheld\x18! \x01(\tR\x06unheld\x12\x1c\n" +
-	"\tversioned\x18\" \x01(\bR\tversioned\x12\x19\n" +
+	"\tversioned\x18\" \x01(\bR\tversioned\x12+\n" +
+	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x19\n" +
 	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"^\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
@@ -3854,7 +3940,10 @@ const file_mirror_proto_rawDesc = "" +
 	"\x04OPEN\x10\x04\x12\v\n" +
 	"\aTENANTS\x10\x05\x12\n" +
 	"\n" +
-	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"\xbf\x01\n" +
+	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"0\n" +
+	"\x04Pair\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\x04R\x06source\x12\x10\n" +
+	"\x03own\x18\x02 \x01(\x04R\x03own\"\xbf\x01\n" +
 	"\x05Round\x12'\n" +
 	"\x02to\x18\x01 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x02to\x12\x1f\n" +
 	"\vbegan_nanos\x18\x02 \x01(\x03R\n" +
@@ -3892,17 +3981,18 @@ const file_mirror_proto_rawDesc = "" +
 	"\rGrantsRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x1f\n" +
 	"\vsince_nanos\x18\x02 \x01(\x03R\n" +
-	"sinceNanos\"Y\n" +
+	"sinceNanos\"o\n" +
 	"\vGrantsReply\x12\x18\n" +
 	"\afolders\x18\x01 \x03(\x04R\afolders\x12\x18\n" +
 	"\aexample\x18\x02 \x01(\fR\aexample\x12\x16\n" +
-	"\x06vacant\x18\x03 \x03(\fR\x06vacant\"\xb9\x01\n" +
+	"\x06vacant\x18\x03 \x03(\fR\x06vacant\x12\x14\n" +
+	"\x05newer\x18\x04 \x03(\x04R\x05newer\"\xb9\x01\n" +
 	"\x0eInheritRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x123\n" +
 	"\x05trash\x18\x02 \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12<\n" +
 	"\bschedule\x18\x03 \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\bschedule\x12\x1c\n" +
 	"\tsubvolume\x18\x04 \x01(\bR\tsubvolume\"\x0e\n" +
-	"\fInheritReply\"\x99\x03\n" +
+	"\fInheritReply\"\xd4\x03\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
@@ -3913,11 +4003,14 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06closed\x18\b \x01(\bR\x06closed\x12!\n" +
 	"\fclosed_above\x18\t \x01(\bR\vclosedAbove\x12\x18\n" +
 	"\aprivate\x18\v \x01(\bR\aprivate\x12#\n" +
-	"\rprivate_above\x18\f \x01(\bR\fprivateAbove\x12\x1c\n" +
+	"\rprivate_above\x18\f \x01(\bR\fprivateAbove\x12\x1f\n" +
+	"\vgates_above\x18\x0f \x01(\tR\n" +
+	"gatesAbove\x12\x1c\n" +
 	"\tauthority\x18\n" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
-	"demoted_at\x18\a \x01(\x04R\tdemotedAt\"\x95\n" +
+	"demoted_at\x18\a \x01(\x04R\tdemotedAt\x12\x18\n" +
+	"\arewound\x18\x10 \x01(\bR\arewound\"\x95\n" +
 	"\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
@@ -4049,7 +4142,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -4071,29 +4164,30 @@ var file_mirror_proto_goTypes = []any{
 	(*Secrets)(nil),               // 17: dfs.mirror.v1.Secrets
 	(*Orders)(nil),                // 18: dfs.mirror.v1.Orders
 	(*State)(nil),                 // 19: dfs.mirror.v1.State
-	(*Round)(nil),                 // 20: dfs.mirror.v1.Round
-	(*Progress)(nil),              // 21: dfs.mirror.v1.Progress
-	(*HoldRequest)(nil),           // 22: dfs.mirror.v1.HoldRequest
-	(*GrantsRequest)(nil),         // 23: dfs.mirror.v1.GrantsRequest
-	(*GrantsReply)(nil),           // 24: dfs.mirror.v1.GrantsReply
-	(*InheritRequest)(nil),        // 25: dfs.mirror.v1.InheritRequest
-	(*InheritReply)(nil),          // 26: dfs.mirror.v1.InheritReply
-	(*HoldReply)(nil),             // 27: dfs.mirror.v1.HoldReply
-	(*Settings)(nil),              // 28: dfs.mirror.v1.Settings
-	(*ListRequest)(nil),           // 29: dfs.mirror.v1.ListRequest
-	(*ListReply)(nil),             // 30: dfs.mirror.v1.ListReply
-	(*AddRequest)(nil),            // 31: dfs.mirror.v1.AddRequest
-	(*ControlRequest)(nil),        // 32: dfs.mirror.v1.ControlRequest
-	(*ClaimRequest)(nil),          // 33: dfs.mirror.v1.ClaimRequest
-	(*ClaimReply)(nil),            // 34: dfs.mirror.v1.ClaimReply
-	(*ReportRequest)(nil),         // 35: dfs.mirror.v1.ReportRequest
-	nil,                           // 36: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 37: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 38: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 39: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 40: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 41: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 42: dfs.mirror.v1.Settings.Aging
+	(*Pair)(nil),                  // 20: dfs.mirror.v1.Pair
+	(*Round)(nil),                 // 21: dfs.mirror.v1.Round
+	(*Progress)(nil),              // 22: dfs.mirror.v1.Progress
+	(*HoldRequest)(nil),           // 23: dfs.mirror.v1.HoldRequest
+	(*GrantsRequest)(nil),         // 24: dfs.mirror.v1.GrantsRequest
+	(*GrantsReply)(nil),           // 25: dfs.mirror.v1.GrantsReply
+	(*InheritRequest)(nil),        // 26: dfs.mirror.v1.InheritRequest
+	(*InheritReply)(nil),          // 27: dfs.mirror.v1.InheritReply
+	(*HoldReply)(nil),             // 28: dfs.mirror.v1.HoldReply
+	(*Settings)(nil),              // 29: dfs.mirror.v1.Settings
+	(*ListRequest)(nil),           // 30: dfs.mirror.v1.ListRequest
+	(*ListReply)(nil),             // 31: dfs.mirror.v1.ListReply
+	(*AddRequest)(nil),            // 32: dfs.mirror.v1.AddRequest
+	(*ControlRequest)(nil),        // 33: dfs.mirror.v1.ControlRequest
+	(*ClaimRequest)(nil),          // 34: dfs.mirror.v1.ClaimRequest
+	(*ClaimReply)(nil),            // 35: dfs.mirror.v1.ClaimReply
+	(*ReportRequest)(nil),         // 36: dfs.mirror.v1.ReportRequest
+	nil,                           // 37: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 38: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 39: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 40: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 41: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 42: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 43: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
 	8,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
@@ -4108,61 +4202,62 @@ var file_mirror_proto_depIdxs = []int32{
 	4,  // 9: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
 	18, // 10: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
 	19, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	36, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
-	21, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
+	37, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	22, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
 	13, // 14: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
 	14, // 15: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	20, // 16: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	21, // 16: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
 	18, // 17: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
 	18, // 18: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	21, // 19: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	22, // 19: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
 	5,  // 20: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
-	14, // 21: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	38, // 22: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	39, // 23: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
-	13, // 24: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	14, // 25: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	15, // 26: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	37, // 27: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	38, // 28: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	39, // 29: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	40, // 30: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	41, // 31: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	42, // 32: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	38, // 33: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
-	39, // 34: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
-	15, // 35: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 36: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	16, // 37: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	17, // 38: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	6,  // 39: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	15, // 40: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	17, // 41: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	21, // 42: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	19, // 43: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	7,  // 44: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	22, // 45: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	29, // 46: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	31, // 47: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	32, // 48: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	23, // 49: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	25, // 50: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
-	33, // 51: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	35, // 52: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	9,  // 53: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	27, // 54: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	30, // 55: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	15, // 56: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	15, // 57: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	24, // 58: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	26, // 59: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
-	34, // 60: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	15, // 61: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	53, // [53:62] is the sub-list for method output_type
-	44, // [44:53] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	20, // 21: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
+	14, // 22: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	39, // 23: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 24: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	13, // 25: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	14, // 26: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	15, // 27: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	38, // 28: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	39, // 29: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 30: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	41, // 31: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	42, // 32: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	43, // 33: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	39, // 34: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 35: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	15, // 36: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 37: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	16, // 38: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	17, // 39: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 40: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	15, // 41: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	17, // 42: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	22, // 43: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	19, // 44: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 45: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	23, // 46: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	30, // 47: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	32, // 48: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	33, // 49: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	24, // 50: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	26, // 51: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	34, // 52: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	36, // 53: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	9,  // 54: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	28, // 55: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	31, // 56: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	15, // 57: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	15, // 58: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	25, // 59: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	27, // 60: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	35, // 61: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	15, // 62: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	54, // [54:63] is the sub-list for method output_type
+	45, // [45:54] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -4170,14 +4265,14 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
-	file_mirror_proto_msgTypes[28].OneofWrappers = []any{}
+	file_mirror_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

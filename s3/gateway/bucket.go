@@ -240,6 +240,9 @@ func (r *request) freeName(name string) error {
 	}
 	switch err := r.reach(old); {
 	case errors.Is(err, dfs.ENXIO):
+		if err := r.mayDrop(old); err != nil {
+			return err
+		}
 		return r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(old), Remove: true})
 	case rpc.IsVerdict(err):
 		return s3err.GetBucketErr(s3err.ErrBucketAlreadyExists, name)
@@ -256,6 +259,10 @@ func (r *request) create(b *metapb.Bucket) error {
 	}
 	home, err := r.home(b.Owner)
 	if err != nil {
+		return err
+	}
+	_, _ = home.Lstat(b.Name) // a mount that has moved a bucket here now sends that
+	if err := r.mayName(b); err != nil {
 		return err
 	}
 	if err = home.Mkdir(b.Name, 0o777); errors.Is(err, fs.ErrExist) {
@@ -291,6 +298,17 @@ func (r *request) bucketFailure(err error) error {
 func (*calls) DeleteBucket(ctx context.Context, name string) error {
 	r := requestOf(ctx)
 	b := r.bucket
+	if r.keyGuards(name, "") { // the folder may have just got another name
+		_ = b.Reach(r.ctx)                                // mounts send their moves
+		if _, err := r.store.Buckets(r.ctx); err != nil { // the leader updates all paths first
+			return r.failure(err)
+		} else if b, err = r.enter(name, ""); err != nil {
+			return err
+		}
+	}
+	if err := r.mayDrop(b.entry); err != nil {
+		return err
+	}
 	err := r.removeFolder(b)
 	versioned := errors.Is(err, dfs.EBUSY) // such a folder can go only after its bucket
 	if errors.Is(err, dfs.ENOTEMPTY) {
@@ -332,7 +350,21 @@ func (r *request) removeFolder(b *bucket) error {
 	return err
 }
 
+// checkEmpty also counts the old versions that the caller cannot see.
 func (r *request) checkEmpty(b *bucket) error {
+	if err := r.checkNoKeys(b.Bucket); err != nil {
+		return err
+	} else if v, err := r.versioning(b); v == nil {
+		return err
+	}
+	err := r.checkNoKeys(r.whole(b.entry))
+	if errors.Is(err, dfs.ENOTEMPTY) {
+		return refusal(http.StatusConflict, "BucketNotEmpty", "The bucket has versions from private folders, which this key cannot see. A key of root can delete them.")
+	}
+	return err
+}
+
+func (r *request) checkNoKeys(b objects.Bucket) error {
 	for q := (objects.Query{Delimiter: "/", Limit: 1, Versions: true}); ; {
 		page, err := b.List(r.ctx, q)
 		if len(page.GetKeys()) > 0 {

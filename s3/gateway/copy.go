@@ -83,17 +83,17 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if err != nil {
 			return err
 		}
-		same := from.bucket.name == b.name && from.key == *in.Key
+		same, byID := from.bucket.name == b.name && from.key == *in.Key, strings.Contains(*in.CopySource, "?versionId=")
 		if r.header("X-Amz-Storage-Class") == "STANDARD" && from.Stored != 0 && from.Stored != from.Attr.Layout {
 			same = false // a new file brings the bytes back from their class
 		}
-		if same && !strings.Contains(*in.CopySource, "?versionId=") && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
+		if same && !byID && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
 		t.Xattrs, err = r.copiedXattrs(from, &in)
 		// The copy of an upload in parts is one piece, with its MD5. AWS makes no larger copy than putMax.
-		joins := (!same || from.Version != 0) && from.Xattr(partsXattr) != "" && strings.Contains(digest.ETag, "-") && t.Size <= putMax
+		joins := (!same || byID || from.Version != 0) && from.Xattr(partsXattr) != "" && strings.Contains(digest.ETag, "-") && t.Size <= putMax
 		if joins {
 			t.Xattrs = withXattr(withXattr(t.Xattrs, partsXattr, ""), sumsXattr, "")
 		}

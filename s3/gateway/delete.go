@@ -37,6 +37,8 @@ func (r *request) removalOf(id types.ObjectIdentifier) (_ objects.Removal, err e
 func (r *request) removed(x objects.Removal, err error) error {
 	if errors.Is(err, dfs.ENOENT) && (x.If.Match == "" || x.Version > object.NullVersion) {
 		return nil
+	} else if errors.Is(err, object.Nested) {
+		return invalid("This bucket has no versions. Delete the version through the bucket around or within it that has them.")
 	}
 	return r.failure(err)
 }

@@ -158,7 +158,15 @@ func (*calls) PutObjectTagging(ctx context.Context, _, _, _ string, tags map[str
 	if err != nil {
 		return err
 	}
-	return r.setXattr(o, tagsXattr, encodePairs(tags))
+	err = r.setXattr(o, tagsXattr, encodePairs(tags))
+	switch {
+	case err != nil:
+	case len(tags) > 0 && o.Digest.ETag == "" && o.Attr.IsFile():
+		err = r.setXattr(o, object.TagsFor, object.TagsStamp(&o.Attr))
+	case o.Xattr(object.TagsFor) != "":
+		err = r.setXattr(o, object.TagsFor, "")
+	}
+	return err
 }
 
 // setXattr changes an extended attribute of an object. An empty value removes it.

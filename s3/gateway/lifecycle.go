@@ -63,6 +63,11 @@ func (r *request) putLifecycle() error {
 	if mistake, is := errors.AsType[*lifecycle.Error](err); is {
 		return refusal(http.StatusBadRequest, mistake.Code, mistake.Text)
 	}
+	for _, rule := range c.Rules { // trimmed, the prefix "/" would delete everything
+		if r.cfg.TrimSlashes && strings.HasPrefix(rule.KeyPrefix(), "/") {
+			return refusal(http.StatusBadRequest, "InvalidArgument", "This gateway drops the slashes at the beginning of keys. Leave them out of the rule's prefix too.")
+		}
+	}
 	for _, action := range []string{"s3:DeleteObject", "s3:DeleteObjectVersion"} {
 		if r.limits.MayDeny(r.caller.Id, action) || b.policy.MayDeny(r.caller.Id, action) && !(b.member && r.rules(b)) {
 			return denied("A policy denies this key some deletions, so it cannot set rules that delete.")
@@ -85,12 +90,15 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 	if c == nil || o.Old || r.bucket.snapshot != "" {
 		return
 	}
+	if strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) { // as in sweep.concerns
+		tags = nil
+	}
 	var first time.Time
 	for i := range c.Rules {
 		rule := &c.Rules[i]
 		due := rule.Date()
 		if rule.Days() > 0 {
-			due = timeOf(object.Since(&o.Attr, o.Digest)+1).AddDate(0, 0, rule.Days())
+			due = timeOf(max(object.Since(&o.Attr, o.Digest), o.MovedAt)+1).AddDate(0, 0, rule.Days())
 		}
 		if !due.IsZero() && (first.IsZero() || due.Before(first)) && rule.Concerns(r.key, o.Size(), func() map[string]string { return tags }) {
 			first = due

@@ -31,7 +31,7 @@ func (s *site) sweepLater() error {
 		}
 		return nil
 	})
-	return (&Gateway{cfg: Config{Day: time.Millisecond, Client: s.cfg.Client}, store: s.store, ctx: s.ctx, metrics: s.metrics}).sweepAll()
+	return errors.Join((&Gateway{cfg: Config{Day: time.Millisecond, Client: s.cfg.Client}, store: s.store, ctx: s.ctx, metrics: s.metrics}).sweepAll()...)
 }
 
 func TestRulesRemoveOnlyWhatTheyName(t *testing.T) {
@@ -97,6 +97,6 @@ func TestJumpOfTheClocksExpiresNothing(t *testing.T) {
 	date := "<Expiration><Date>" + time.Now().AddDate(0, 0, 3).Format(time.DateOnly) + "T00:00:00Z</Date></Expiration>"
 	must(t, s.root.Put("box/k", nil), s.root.Put("box?lifecycle", rulesOf(afterOneDay, date)))
 	s.jumpAhead()
-	must(t, s.sweepAll())
+	must(t, s.sweepAll()...)
 	has(t, s.root, "box/k", nil)
 }

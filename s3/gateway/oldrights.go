@@ -48,6 +48,9 @@ func (u *multipart) notedRights(ctx context.Context) (all *metapb.OldRights, _ e
 		if all != nil {
 			old.Mode, old.Closed = old.Mode&all.Mode, max(old.Closed, all.Closed)
 			old.Restores = old.Restores && all.Restores && old.Uid == all.Uid
+			if old.Version != all.Version {
+				old.Version = 0
+			}
 			if old.Gid != all.Gid || string(old.Acl) != string(all.Acl) {
 				old.Mode, old.Acl = dfs.TypeFile|0o600, nil
 			}

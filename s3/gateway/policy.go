@@ -62,7 +62,11 @@ func (r *request) keyAllows(b *bucket, w *wish) bool {
 	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
 		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
 	}
-	return r.limits == nil || r.ask(r.limits, b, w) == policy.Allow && (b.snapshot == "" || r.keyAllows(&bucket{entry: &metapb.Bucket{Name: b.name}}, w))
+	if allows := r.limits == nil || r.ask(r.limits, b, w) == policy.Allow; !allows || r.limits == nil || b.snapshot == "" {
+		return allows
+	}
+	name := b.entry.Name + object.SnapshotMark + strings.Trim(b.snapshot, "-.") // as the leader finds it
+	return r.keyAllows(&bucket{entry: &metapb.Bucket{Name: name}, spelt: true}, w)
 }
 
 // keyLists reports whether the policy of the caller's key lets it know of a bucket.
@@ -83,7 +87,7 @@ func (r *request) decide(b *bucket, w *wish) policy.Effect {
 }
 
 func (r *request) question(b *bucket, w *wish) *policy.Request {
-	q := &policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Values: func(name, tag string) []string { return r.values(w, name, tag) }}
+	q := &policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Snapshot: b.spelt, Trimmed: r.cfg.TrimSlashes, Values: func(name, tag string) []string { return r.values(w, name, tag) }}
 	q.Unknown = func(name string) bool {
 		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero()
 	}

@@ -40,6 +40,7 @@ type bucket struct {
 	actor    *metapb.Actor
 	member   bool
 	snapshot string
+	spelt    bool                // entry has only a name, which is one spelling of a snapshot
 	about    *metapb.AboutBucket // see request.versioning
 }
 
@@ -66,7 +67,7 @@ func (r *request) removedBucket(name string, lookUp error) (_ *metapb.Bucket, sn
 	}
 	b := &metapb.Bucket{Name: name[:i], Path: []byte(path.Join(string(r.caller.Actor.Path), name[:i])), Owner: r.caller.Actor}
 	then := &metapb.Scope{Actor: b.Owner, Path: b.Path, Snapshot: name[i+len(object.SnapshotMark):], KeyMade: r.caller.Made}
-	if !errors.Is(r.reach(b), dfs.ENXIO) || r.store.Bucket(then).Reach(r.ctx) != nil {
+	if !errors.Is(r.reach(b), dfs.ENXIO) || r.store.Bucket(then).Reach(r.ctx) != nil || r.mayName(b) != nil {
 		return nil, ""
 	}
 	return b, then.Snapshot
@@ -108,7 +109,10 @@ func (r *request) mends(b *bucket) bool {
 
 // rules reports whether a member can change the policy of a bucket.
 func (r *request) rules(b *bucket) bool {
-	return r.mends(b) || b.owns() && !r.caller.ReadOnly && r.decide(b, &wish{action: "s3:PutBucketPolicy"}) != policy.Deny
+	w := &wish{action: "s3:PutBucketPolicy"}
+	b = new(*b)
+	b.snapshot = "" // the policy is that of today's bucket
+	return r.mends(b) && r.keyAllows(b, w) || b.owns() && !r.caller.ReadOnly && r.decide(b, w) != policy.Deny
 }
 
 // isInvited reports whether the policy of a bucket names the caller's key, and lets it list the bucket.

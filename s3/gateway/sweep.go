@@ -32,16 +32,21 @@ func (g *Gateway) lifecycleLoop() {
 	every := g.cfg.Day / sweepsPerDay
 	for pause := min(every, firstSweep); g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, pause); {
 		began := time.Now()
-		if err := g.sweepAll(); err != nil && g.ctx.Err() == nil {
-			g.cfg.Logger.Warn("cannot apply some lifecycle rules", "err", err)
+		for _, err := range g.sweepAll() {
+			if g.ctx.Err() == nil {
+				g.cfg.Logger.Warn("cannot apply some lifecycle rules", "err", err)
+			}
 		}
 		pause = min(max(every, sweepRest*time.Since(began)), g.cfg.Day)
 	}
 }
 
-// sweepAll returns the first error, which stops no other rule.
-func (g *Gateway) sweepAll() error {
-	all, first := g.store.Buckets(g.ctx)
+// sweepAll returns the first error of each rule, so that a lasting one hides no other.
+func (g *Gateway) sweepAll() (errs []error) {
+	all, err := g.store.Buckets(g.ctx)
+	if err != nil {
+		errs = append(errs, err)
+	}
 	for _, entry := range all {
 		c := g.lifecycleOf(entry)
 		if c == nil {
@@ -49,11 +54,11 @@ func (g *Gateway) sweepAll() error {
 		}
 		note := func(what string, err error) {
 			if err != nil && !errors.Is(err, errRulesChanged) && !errors.Is(err, dfs.ENXIO) {
-				first = cmp.Or(first, fmt.Errorf("bucket %s, %s: %w", entry.Name, what, err))
+				errs = append(errs, fmt.Errorf("bucket %s, %s: %w", entry.Name, what, err))
 			}
 		}
 		// As root, a rule would remove files that the bucket's owner cannot.
-		base := sweep{Gateway: g, entry: entry, set: c.Set, bucket: g.store.Bucket(&metapb.Scope{Actor: entry.Owner, Path: entry.Path, Folder: entry.Folder, Guest: true})}
+		base := sweep{Gateway: g, entry: entry, set: c.Set, bucket: g.asOwner(entry)}
 		for i := range c.Rules {
 			s := base
 			if s.rule = &c.Rules[i]; s.rule.Enabled() {
@@ -63,7 +68,7 @@ func (g *Gateway) sweepAll() error {
 		}
 		note("transitions", base.transitions(c))
 	}
-	return first
+	return errs
 }
 
 var errRulesChanged = errors.New("the rules have changed")
@@ -78,13 +83,17 @@ type sweep struct {
 	refused error // why the first object stays that should go
 }
 
-// whole returns the bucket for listings. Those of its owner would pass over closed folders, and nobody would learn that objects stay.
-func (s *sweep) whole() objects.Bucket {
-	if s.cfg.Client.Restrictions()&dfs.SquashRoot != 0 {
-		return s.bucket.ByRules(s.entry)
+// whole returns a bucket for listings. Those of its owner would pass over closed folders, and nobody would learn that objects stay.
+func (g *Gateway) whole(b *metapb.Bucket) objects.Bucket {
+	if g.cfg.Client.Restrictions()&dfs.SquashRoot != 0 {
+		return g.asOwner(b).ByRules(b)
 	}
-	root := &metapb.Actor{Cred: &metapb.Cred{}, Path: s.entry.Owner.GetPath(), Folder: s.entry.Owner.GetFolder()}
-	return s.store.Bucket(&metapb.Scope{Actor: root, Path: s.entry.Path, Folder: s.entry.Folder})
+	root := &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Owner.GetPath(), Folder: b.Owner.GetFolder()}
+	return g.store.Bucket(&metapb.Scope{Actor: root, Path: b.Path, Folder: b.Folder})
+}
+
+func (g *Gateway) asOwner(b *metapb.Bucket) objects.Bucket {
+	return g.store.Bucket(&metapb.Scope{Actor: b.Owner, Path: b.Path, Folder: b.Folder, Guest: true})
 }
 
 // before returns the second before which things are so many days old. The leader decides, behind its guard against wrong clocks.
@@ -138,18 +147,24 @@ func (s *sweep) objects() error {
 	if due, err := s.due(); err != nil || due == math.MinInt64 {
 		return err
 	}
-	return s.whole().Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true}, func(keys []*metapb.ListedKey) error {
+	return s.whole(s.entry).Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true}, func(keys []*metapb.ListedKey) error {
 		due, err := s.due() // the guard may stop deletions during a long sweep
 		if err != nil {
 			return err
 		}
 		var list []objects.Removal
+		links := map[dfs.Ino][]objects.Removal{} // further names of a file, whose ctime the removal of the first one changes
 		for _, k := range keys {
-			if k.Since != 0 && k.Since < due && s.concerns(k) {
-				list = append(list, objects.Removal{Key: k.Key, If: object.Condition{Ino: dfs.Ino(k.Ino), Change: k.Change}})
+			if k.Since == 0 || k.Since >= due || !s.concerns(k) {
+				continue
+			}
+			if ino := dfs.Ino(k.Ino); links[ino] != nil {
+				links[ino] = append(links[ino], objects.Removal{Key: k.Key, If: object.Condition{Match: k.Etag, Mtime: &k.Mtime}})
+			} else {
+				list, links[ino] = append(list, objects.Removal{Key: k.Key, If: object.Condition{Ino: ino, Change: k.Change}}), []objects.Removal{}
 			}
 		}
-		return s.remove(list)
+		return s.remove(list, links)
 	})
 }
 
@@ -164,6 +179,7 @@ func (s *sweep) oldVersions() error {
 	}
 	var newest *metapb.ListedKey // of the present key
 	var rank int                 // of the last entry among its versions
+	var files int                // among the old ones before it. Markers do not count, because tar and editors add one with each overwrite
 	var markersDue int64
 	lone := func() []objects.Removal {
 		if newest == nil || newest.Ino != 0 || rank > 0 || newest.Since >= markersDue && !s.rule.RemovesMarkers() || !s.concerns(newest) {
@@ -171,7 +187,7 @@ func (s *sweep) oldVersions() error {
 		}
 		return []objects.Removal{versionRemoval(newest, 0)}
 	}
-	err := s.whole().Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
+	err := s.whole(s.entry).Pages(s.ctx, objects.Query{Prefix: s.rule.KeyPrefix(), Ages: true, Versions: true}, func(keys []*metapb.ListedKey) (err error) {
 		due := int64(math.MinInt64)
 		if markersDue, err = s.due(); err == nil && old != nil {
 			due, err = s.before(old.NoncurrentDays)
@@ -185,17 +201,22 @@ func (s *sweep) oldVersions() error {
 				if k.Key != newest.GetKey() { // else the listing has begun this key again
 					list = append(list, lone()...)
 				}
-				newest, rank = k, 0
-			} else if rank++; k.Since < due && rank > old.NewerNoncurrentVersions && s.concerns(k) {
+				newest, rank, files = k, 0, 0
+				continue
+			}
+			if rank++; k.Since < due && files >= old.NewerNoncurrentVersions && s.concerns(k) {
 				list = append(list, versionRemoval(k, old.NewerNoncurrentVersions+1))
 			}
+			if k.Ino != 0 {
+				files++
+			}
 		}
-		return s.remove(list)
+		return s.remove(list, nil)
 	})
 	if err != nil {
 		return err
 	}
-	return s.remove(lone())
+	return s.remove(lone(), nil)
 }
 
 // versionRemoval fails if a client has removed newer versions meanwhile, or has replaced the null version.
@@ -207,7 +228,9 @@ func versionRemoval(k *metapb.ListedKey, rank int) objects.Removal {
 	return x
 }
 
-func (s *sweep) remove(list []objects.Removal) error {
+// remove also removes the links of those files that were still as listed.
+func (s *sweep) remove(list []objects.Removal, links map[dfs.Ino][]objects.Removal) error {
+	var next []objects.Removal
 	if err := s.checkRules(); err != nil {
 		return err
 	}
@@ -215,11 +238,15 @@ func (s *sweep) remove(list []objects.Removal) error {
 		switch {
 		case err == nil:
 			s.metrics.expired.Inc()
+			next = append(next, links[list[i].If.Ino]...)
 		case !rpc.IsVerdict(err):
 			return err
 		case !errors.Is(err, dfs.ENOENT) && !errors.Is(err, object.Unmet) && !errors.Is(err, object.Locked):
 			s.refused = cmp.Or(s.refused, fmt.Errorf("%q: %w", list[i].Key, err))
 		}
+	}
+	if len(next) > 0 {
+		return s.remove(next, nil)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -54,7 +55,7 @@ func (r *request) checkClasses(c *lifecycle.Config) error {
 }
 
 // transitions applies the transitions of all rules together, so that two of them never move an object to and fro.
-func (s sweep) transitions(c *lifecycle.Config) error {
+func (s *sweep) transitions(c *lifecycle.Config) error {
 	q, due := objects.Query{Ages: true, Stored: true}, map[*lifecycle.Transition]int64{}
 	for i := range c.Rules {
 		rule := &c.Rules[i]
@@ -77,12 +78,14 @@ func (s sweep) transitions(c *lifecycle.Config) error {
 	if len(due) == 0 {
 		return nil
 	}
-	rank := 0 // of the last entry among its versions
-	err := s.bucket.Pages(s.ctx, q, func(keys []*metapb.ListedKey) error {
+	rank := 0 // of the last file among its old versions. Markers do not count, as for an expiry
+	err := s.whole(s.entry).Pages(s.ctx, q, func(keys []*metapb.ListedKey) error {
 		layouts, moves := object.StorageClassesOf(s.cfg.Client.ClusterMap()), map[string][]*metapb.ListedKey{}
 		for _, k := range keys {
-			if rank++; !k.Old {
+			if !k.Old {
 				rank = 0
+			} else if k.Ino != 0 {
+				rank++
 			}
 			if class := s.classFor(c, due, k, rank); class != "" && layouts[class] != dfs.Layout(k.Stored) {
 				moves[class] = append(moves[class], k)
@@ -92,7 +95,9 @@ func (s sweep) transitions(c *lifecycle.Config) error {
 			return err
 		}
 		for class, list := range moves {
-			if known, err := s.bucket.Transition(s.ctx, class, list); err != nil {
+			if known, err := s.bucket.ByRules(s.entry).Transition(s.ctx, class, list); errors.Is(err, dfs.EACCES) {
+				s.noteClosed(list)
+			} else if err != nil {
 				return err
 			} else if !known {
 				s.refused = fmt.Errorf("the storage class %s has no policy: see 'dfs s3 class list'", class)
@@ -103,8 +108,17 @@ func (s sweep) transitions(c *lifecycle.Config) error {
 	return cmp.Or(err, s.refused)
 }
 
+// noteClosed names the first object that the bucket's owner cannot read.
+func (s *sweep) noteClosed(list []*metapb.ListedKey) {
+	for i := 0; i < len(list) && s.refused == nil; i++ {
+		if _, err := s.bucket.ByRules(s.entry).FindVersion(s.ctx, list[i].Key, object.VersionID(list[i].Version), false); errors.Is(err, dfs.EACCES) {
+			s.refused = fmt.Errorf("%q: %w", list[i].Key, err)
+		}
+	}
+}
+
 // classFor returns the class of the transition that has come due last for an object; empty if none has.
-func (s sweep) classFor(c *lifecycle.Config, due map[*lifecycle.Transition]int64, k *metapb.ListedKey, rank int) (class string) {
+func (s *sweep) classFor(c *lifecycle.Config, due map[*lifecycle.Transition]int64, k *metapb.ListedKey, rank int) (class string) {
 	last := int64(math.MinInt64)
 	for i := range c.Rules {
 		s.rule = &c.Rules[i]

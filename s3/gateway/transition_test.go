@@ -31,9 +31,10 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 	}
 	refused(t, s.root.Put("box?lifecycle", rulesOf(to("GLACIER", -1))), "InvalidArgument")
 	must(t, s.root.Put("box?lifecycle", rules), s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/a/small", data[1:]))
-	for _, key := range []string{"a/a", "a/b", "v", "v", "v"} {
+	for _, key := range []string{"a/a", "a/b", "v", "v"} {
 		must(t, s.root.Put("box/"+key, data))
 	}
+	must(t, errOf(s.root.Do(io.Discard, http.MethodDelete, "box/v", nil)), s.root.Put("box/v", data)) // a marker is no newer version
 	must(t, s.root.Put("box/a/copy", nil, "X-Amz-Copy-Source", "box/a/a"), complete(s.root, "parts", begin(t, s.root, "parts"), "part"))
 	shows(t, s.root, "box?lifecycle", "Days", "2 0 100000 1")
 	before := *s.attr("box/a/a")
@@ -62,7 +63,7 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 		})
 	}
 	convert() // which brings none back
-	shows(t, s.root, "box?versions", "Key|StorageClass", "a/a STANDARD_IA a/b GLACIER_IR a/copy STANDARD_IA a/small STANDARD parts STANDARD_IA v STANDARD v STANDARD v STANDARD_IA")
+	shows(t, s.root, "box?versions", "Key|StorageClass", "a/a STANDARD_IA a/b GLACIER_IR a/copy STANDARD_IA a/small STANDARD parts STANDARD_IA v STANDARD v v STANDARD v STANDARD_IA")
 	if h, err := s.root.Do(io.Discard, http.MethodHead, "box/a/a", nil); h.Get("X-Amz-Storage-Class") != "STANDARD_IA" || *s.attr("box/a/a") != before {
 		t.Errorf("the file has changed, or the headers are %v, %v", h, err)
 	}

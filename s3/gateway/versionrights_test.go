@@ -162,7 +162,7 @@ func TestEmptiedFolderGoesOnGuardingItsVersions(t *testing.T) {
 
 	marker := versionFrom(t, s.root, http.MethodDelete, "box/open/k", "")
 	refused(t, eve.Put("box/open/mine", nil), "AccessDenied")
-	must(t, s.tree.Remove("box/open"), s.tree.Mkdir("box/open", 0o700), s.tree.Remove("box/open"))
+	must(t, s.tree.Remove("box/open"))
 	must(t, s.tree.Remove("box/closed"), s.root.Put("box/closed/new", nil), s.root.Put("box/closed/new", nil))
 	shows(t, eve, "box?versions", "Key", "closed/new closed/new open/k open/k")
 	must(t, s.root.Put("box?versioning", versioningOf("Suspended")), eve.Put("box/open/mine", nil))

@@ -399,7 +399,10 @@ func TestCopyOfPartsHasAPlainETag(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	must(t, complete(s.root, "k", begin(t, s.root, "k"), "part"), s.root.Put("box/copy", nil, "X-Amz-Copy-Source", "box/k"))
-	must(t, s.root.Put("box/copy", nil, "If-Match", fmt.Sprintf("%x", md5.Sum([]byte("part")))))
+	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k?versionId=null"))
+	for _, name := range []string{"box/copy", "box/k"} {
+		has(t, s.root, name, []byte("part"), "If-Match", fmt.Sprintf("%x", md5.Sum([]byte("part"))))
+	}
 }
 
 func TestTimesOfVersionsFollowTheirOrder(t *testing.T) {

@@ -90,6 +90,9 @@ func checkElements(d *xml.Decoder, parent string) error {
 			}
 		case xml.StartElement:
 			name := t.Name.Local
+			if name == "ExpiredObjectAllVersions" || name == "DelMarkerExpiration" {
+				return malformed("dfs lacks MinIO's " + name + ": use NoncurrentVersionExpiration and ExpiredObjectDeleteMarker.")
+			}
 			if !slices.Contains(allowed, name+"*") && (seen[name] || !slices.Contains(allowed, name)) {
 				return malformed(fmt.Sprintf("The element %.64s is unknown in %q, or is there twice.", name, parent))
 			}

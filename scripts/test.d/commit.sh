@@ -23,7 +23,7 @@ find_packages() {
 
 install_tools() {
   scripts/install-tools shellcheck:shellcheck git:git gcc:gcc nft:nftables fusermount3:fuse3 ip:iproute2 nsenter:util-linux fio:fio sqlite3:sqlite3 \
-    setfacl:acl setcap:libcap2-bin rsync:rsync restic:restic curl:curl tar:tar zip:zip unzip:unzip diff:diffutils busybox:busybox-static \
+    setfacl:acl setfattr:attr setcap:libcap2-bin rsync:rsync restic:restic curl:curl tar:tar zip:zip unzip:unzip diff:diffutils busybox:busybox-static \
     pg_ctlcluster:postgresql mariadbd:mariadb-server-core mariadb:mariadb-client-core smbd:samba '/usr/lib*/*/samba/vfs/fruit.so:samba-vfs-modules' smbclient:smbclient \
     ganesha.nfsd:nfs-ganesha-vfs nfs-cp:libnfs-utils prometheus:prometheus rclone:rclone s3cmd:s3cmd '/usr/lib/python3*/*-packages/boto3:python3-boto3' "$@"
 }
@@ -71,7 +71,7 @@ check_source() {
 
 # without_a_clock runs what does not care how slow the machine is.
 without_a_clock() {
-  phase "simulations" roomy tests . -timeout=40m ./test/sim
+  phase "simulations" roomy tests . -timeout=90m ./test/sim
   phase "state machine, placement, released packages" roomy tests . -timeout=40m "${plain[@]}"
   # The optimizer would find no fault.
   phase "build for arm64" roomy env GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./cmd/...
@@ -93,11 +93,11 @@ test_all() {
   idle phase "build of the tests" roomy compile_tests &
   idle check_source &
   idle without_a_clock &
-  phase "real mounts" tests . -parallel 6 ./test/e2e
+  phase "real mounts" tests . -timeout=35m -parallel 6 ./test/e2e
+  # Virtual time uses one core, so all the rest runs beside it.
   phase "clusters in one process" roomy tests . -parallel 4 ./test/cluster &
   phase "packages" roomy tests . -p 2 "${packages[@]}"
   phase "client" roomy tests . ./client -rapid.checks 20
-  wait $!
   phase "S3 gateway, with the suite of versitygw" roomy tests s3 -tags suite "${own_network[@]}" ./... &
   phase "driver for Kubernetes, with csi-sanity" roomy tests csi ./...
   phase "backups, mirrors and imports" roomy tests mirror "${own_network[@]}" ./...

@@ -36,6 +36,8 @@ func TestProtectedFilesOutlastS3JobsAndRestores(t *testing.T) {
 				}
 				if ino == file {
 					g.has("d/other", "")
+				} else {
+					u.mentions(fmt.Sprint(c.restore("/b/d", without)), "/b/d/k", "/b/d/other")
 				}
 				for name := range u.list(dir) {
 					if name != "k" && name != "other" && name != "." && name != ".." {

@@ -358,6 +358,15 @@ func (m mover) Gather(ctx context.Context, list []dfs.FileExtent) error {
 	return m.FS.Gather(ctx, list)
 }
 
+func (m mover) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(dfs.Ino) error) error {
+	if m.gathering != nil {
+		if err := m.gathering(ctx); err != nil {
+			return err
+		}
+	}
+	return m.Packer.CopyBytes(ctx, list, use)
+}
+
 func (m mover) Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progress func(uint64)) (dfs.Moved, error) {
 	if m.moving != nil {
 		if err := m.moving(ctx, ino); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -396,4 +397,19 @@ func (e *expired) ExpireNames(_ context.Context, _ dfs.Ino, names []string) {
 	for _, name := range names {
 		e.names <- name
 	}
+}
+
+func TestSnapshotWaitsForAStalledMountThatHasLostItsSession(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, wire := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		a.writeFile("/f", []byte("old"))
+		f := a.open(a.find(dfs.RootIno, "f"), syscall.O_WRONLY)
+		c.ok(errorOf(f.Write(t.Context(), []byte("new"), 0)))
+		mend := wire.Outage(true)
+		b.reads("/f", []byte("old")) // which ends the session
+		defer time.AfterFunc(5*time.Second, mend).Stop()
+		c.snapshot("s")
+		b.reads("/.dfs-snapshots/s/f", []byte("new"))
+	})
 }

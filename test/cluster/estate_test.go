@@ -161,6 +161,26 @@ func TestStripesPassThroughATakeoverDuringAFailover(t *testing.T) {
 	})
 }
 
+// Their recall would wait for a write that the kernel has begun, and that the next process does not serve yet.
+func TestTakeoverRecallsNoStripes(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const record, records = 300, 64
+		s, b, want := newSuccession(t, c), user{t, "B", c.Client()}, content(1, record*records)
+		f := s.file(dfs.RootIno, "f")
+		f.SetHandle(1)
+		files := []*client.File{f, b.open(b.find(dfs.RootIno, "f"), oRDWR)}
+		for i := range records {
+			s.write(files[i%2], want[i*record:][:record], int64(i*record))
+		}
+		f = s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Handle: 1}})()[0]
+		is(b, "recalls during the takeover", s.fs.Stats().Recalls, 0)
+		files[1].Release()
+		b.unlink(dfs.RootIno, "f")
+		time.Sleep(time.Minute) // the leader knows that it is open
+		s.holds(f, want)
+	})
+}
+
 func TestLostChangeOfADeadProcessCostsOnlyItsOwnFile(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		s, b := newSuccession(t, c), user{t, "B", c.Client()}

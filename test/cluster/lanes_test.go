@@ -109,7 +109,7 @@ func TestStreamInSeveralChunksHasNoGapWhenDisksRunFull(t *testing.T) {
 		f := u.file(dfs.RootIno, "f")
 		u.syncs(f, data[:6<<20], 0)
 		for _, s := range c.chunks {
-			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "chunks/*/*", After: 3, Err: syscall.ENOSPC})
+			c.Disk(s.name).Fail(disk.Rule{Op: disk.OpSync, Path: "chunks/*/*", After: 1, Err: syscall.ENOSPC}) // three syncs can cover all the rest
 		}
 		_, _ = f.Write(t.Context(), data[6<<20:], 6<<20) // fsync reports it
 		u.want("fsync", f.Fsync(t.Context(), true), dfs.ENOSPC)

@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // lostFiles returns what 'dfs check --lost' lists.
@@ -120,6 +124,57 @@ func TestLostFilesHaveTheirPathsInSnapshotsAndTrash(t *testing.T) {
 			if got := c.lostBelow(top); !slices.Equal(got, want) {
 				t.Errorf("below %#x the check lists %v, want %v", top, got, want)
 			}
+		}
+	})
+}
+
+func TestCheckOfAFolderNamesItsLostVersions(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		g.ok("versioning", g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		c.ok(errors.Join(g.put("d/k", "old"), g.drop("d/k")))
+		bucket := user{t, "A", c.Client()}.find(dfs.RootIno, "b")
+		c.lose("chunk-1", "chunk-2", "chunk-3")
+		for _, top := range []dfs.Ino{0, dfs.RootIno, bucket} {
+			got := c.lostBelow(top)
+			if len(got) != 1 || !strings.HasPrefix(got[0], "/b/d/k (version ") {
+				t.Fatalf("below %d the check lists %q", top, got)
+			}
+			id, _ := object.ParseVersionID(strings.TrimSuffix(strings.TrimPrefix(got[0], "/b/d/k (version "), ")"))
+			if _, err := g.getVersion("d/k", id); errors.Is(err, dfs.ENOENT) || id == 0 {
+				t.Errorf("%s: %v", got[0], err)
+			}
+		}
+	})
+}
+
+func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		writer := c.dialNow()
+		user{t, "A", writer}.writeFile("/b/k", []byte("old"))
+		c.ok(writer.Close())
+		snapshot := c.snapshot("s")
+		old := []string{"chunk-1", "chunk-2", "chunk-3"}
+		c.lose(old...)
+		for _, name := range old {
+			c.AddChunkServer()
+			c.ok(c.change(&adminpb.SetServerRequest{Name: name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
+		}
+		time.Sleep(time.Minute)
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		lost, err := g.Find(t.Context(), "k", false)
+		c.ok(errors.Join(err, g.put("good", "new")))
+		if _, err := g.Join(t.Context(), objects.Target{Key: "good", Size: 3}, object.Digest{ETag: "x"}, lost.Range(0, 3)); err == nil {
+			t.Error("a copy of lost bytes has succeeded")
+		}
+		g.has("good", "new")
+		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "failed")
+		c.ok(g.put("k", "new"))
+		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "done")
+		if err := c.restore("/b/k", snapshot); !strings.Contains(fmt.Sprint(err), "data is lost") {
+			t.Errorf("the restore of lost bytes: %v", err)
 		}
 	})
 }

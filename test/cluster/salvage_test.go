@@ -254,6 +254,7 @@ func TestLeaderThatCannotReadItsRowsHandsOver(t *testing.T) {
 					c.ok(u.fs.SetXattr(t.Context(), root, dirs[i], "user.x", make([]byte, 62_500), 0))
 				}
 				leader := c.masters[1]
+				time.Sleep(2 * time.Second) // it may lag, and rows that it applies after its restart need no read
 				c.ok(leader.server.Close()) // its rows go to the disk, and its cache is cold
 				c.startMaster(leader)
 				time.Sleep(time.Second / 2)

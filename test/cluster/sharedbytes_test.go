@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/proto/adminpb"
 )
 
 func TestDefragmentationKeepsClonesShared(t *testing.T) {
@@ -127,6 +128,53 @@ func TestConversionKeepsClonesShared(t *testing.T) {
 			reader.reads("/top/.dfs-snapshots/s/1", data)
 		})
 		is(u, "a file with another policy is converted", c.layoutsOf("/outside")[ec], false)
+		c.sound()
+	})
+}
+
+func TestNewBorderKeepsClonesShared(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		top, data := u.mkdir(dfs.RootIno, "top"), content(1, 2<<20)
+		image := u.file(top, "image")
+		u.syncs(image, data, 0)
+		before := c.where("/top/image")
+		u.syncs(image, data[5000:6000], 5000) // the first record has bytes now that no file of the folder has
+		files := []dfs.Ino{image.Ino()}
+		for i := range 4 {
+			c.jobIs(c.startTree("/top", cloneOf("/top/image", fmt.Sprint(i))), "done")
+			files = append(files, u.find(top, fmt.Sprint(i)))
+			u.syncs(u.open(files[i+1], oRDWR), data[len(data)-100:], int64(len(data)-100))
+		}
+		c.setQuota(adminpb.Quota_FOLDER, uint64(top), dfs.Use{Bytes: 1 << 30})
+		if all, one := c.recordsOf(files...); all > one+one/20 {
+			t.Errorf("an image of %d bytes and its clones take %d", one, all)
+		}
+		for i := range 4 {
+			path := fmt.Sprint("/top/", i)
+			first := c.where(path)[0]
+			is(u, "a record with foreign bytes stays", first.Chunk == before[0].Chunk && first.Record == before[0].Record, false)
+			u.reads(path, data)
+		}
+		c.sound()
+	})
+}
+
+func TestClonesAcrossABorderStayShared(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		top, target, data := u.mkdir(dfs.RootIno, "top"), u.mkdir(dfs.RootIno, "target"), content(1, 1<<20)
+		c.ok(c.tryQuota(target))
+		image := u.file(top, "image")
+		u.syncs(image, data, 0)
+		u.syncs(image, data[4096:8192], 4096)
+		c.jobIs(c.startTree("/top", cloneOf("/top/image", "clone")), "done")
+		c.jobIs(c.startTree("/target", cloneOf("/top", "tree")), "done")
+		c.jobIs(c.startTree("/target", cloneOf("/top/image", "file")), "done")
+		tree := u.find(target, "tree")
+		all, one := c.recordsOf(image.Ino(), u.find(top, "clone"), u.find(tree, "image"), u.find(tree, "clone"), u.find(target, "file"))
+		is(u, "the bytes in the records of all", all, one)
+		u.reads("/target/tree/clone", data)
 		c.sound()
 	})
 }

@@ -181,8 +181,8 @@ func TestCloneGivesALimitedMountNoOtherBytes(t *testing.T) {
 		f.Release()
 	}
 	keys, area := c.limitedTo("/ann")
-	c.jobIs(c.startTree("/ann", cloneOf("/public", "copy")), "done")
 	c.jobIs(c.startTree("/", cloneOf("/public", "shared")), "done")
+	c.jobIs(c.startTree("/ann", cloneOf("/public", "copy")), "done")
 	extentOf := func(path string) *metapb.Extent {
 		a, err := fs.Stat(ctx, path)
 		c.ok(err)
@@ -204,10 +204,10 @@ func TestCloneGivesALimitedMountNoOtherBytes(t *testing.T) {
 	packed := 0
 	for i := 0; i < 40; i += 2 {
 		was, shared, is := extentOf(fmt.Sprint("/public/", i)), extentOf(fmt.Sprint("/shared/", i)), extentOf(fmt.Sprint("/ann/copy/", i))
-		if slices.Contains(secret, fmt.Sprint(was.Chunk, was.Record)) {
+		if slices.Contains(secret, fmt.Sprint(shared.Chunk, shared.Record)) {
 			packed++
 		}
-		if got, err := ann.ReadFile(ctx, root, fmt.Sprint("/copy/", i)); string(got) != "public" || !proto.Equal(was, shared) || slices.Contains(secret, fmt.Sprint(is.Chunk, is.Record)) {
+		if got, err := ann.ReadFile(ctx, root, fmt.Sprint("/copy/", i)); string(got) != "public" || !proto.Equal(was, is) || slices.Contains(secret, fmt.Sprint(is.Chunk, is.Record)) {
 			t.Errorf("file %d has %q (%v) in %v; its source is in %v, a clone in the same area in %v", i, got, err, is, was, shared)
 		}
 	}
@@ -237,6 +237,7 @@ func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
 				close(held)
 				select {
 				case <-goOn:
+					return dfs.EIO // the source cannot move with the clone, which then gets bytes of its own
 				case <-ctx.Done():
 				}
 			}

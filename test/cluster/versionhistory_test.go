@@ -17,6 +17,7 @@ import (
 	"dfs"
 	"dfs/client/files"
 	"dfs/client/objects"
+	"dfs/internal/workfolder"
 	"dfs/object"
 	"dfs/proto/metapb"
 )
@@ -158,5 +159,41 @@ func TestFileWithVersionsKnowsAllItsNames(t *testing.T) {
 		a.want("a 17th name", link(top, 0), dfs.EMLINK)
 		c.ok(errors.Join(tree.Rename("1", "0"), link(dfs.RootIno, 0)))
 		a.want("a rename", a.fs.Rename(t.Context(), root, dfs.RootIno, "0", top, "1", 0), dfs.EMLINK)
+	})
+}
+
+func TestShortageTakesNoVersion(t *testing.T) {
+	smallDisks(t, Options{}, 4<<20, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		c.ok(g.put("k", "plain"))
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Locks: true, Mode: uint32(object.Compliance), Days: 1}))
+		c.ok(cmp.Or(g.put("k", "locked"), g.drop("k")))
+		for _, s := range c.chunks {
+			c.leave(s, 0)
+		}
+		g.refuses(g.put("large", strings.Repeat("x", 8<<20)), dfs.ENOSPC)
+		time.Sleep(2 * time.Minute)
+		if call, err := g.versionCaller(new(sync.Map))(0, ""); !slices.Equal(call.listed, []string{markerText, "locked", "plain"}) {
+			t.Errorf("the versions are %q: %v", call.listed, err)
+		}
+	})
+}
+
+func TestS3ShowsNoTemporaryNameOfAnImport(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		bucket := user{t, "A", c.Client()}.find(dfs.RootIno, "b")
+		file, folder, alike := workfolder.Staged(bucket, "f"), workfolder.Staged(bucket, "d"), workfolder.Staged(bucket+1, "f")
+		c.ok(tree.Mkdir(folder, 0o755))
+		for _, name := range []string{file, folder + "/f", alike} {
+			c.ok(tree.WriteFile(name, []byte("x"), 0o644))
+		}
+		g.lists(objects.Query{Limit: 10}, alike)
+		for _, key := range []string{file, folder + "/f"} {
+			_, _, err := g.get(key)
+			g.refuses(err, dfs.EACCES)
+		}
+		g.has(alike, "x")
 	})
 }

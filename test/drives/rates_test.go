@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"dfs/client"
+	"dfs/meta"
+	"dfs/meta/row"
 )
 
 func (r *rig) atLeast(what string, got, want float64) {
@@ -36,6 +38,20 @@ func TestOneMountUsesManyDisks(t *testing.T) {
 		r.atMost("disk reads for a MiB", x.diskReads/(x.bytes/mib), 1.3)
 		x = r.read(one, 64*mib)
 		r.atMost("bytes fetched for a byte, by a program that stops early", float64(x.FetchedBytes)/x.bytes, 1.45)
+	})
+}
+
+func TestStreamsInOneChunkTakeTurns(t *testing.T) {
+	shape{model: Model{Rate: 50 * mib}, servers: 1, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
+		const files, each = 4, 40
+		inos, _ := r.write(files, each*mib)
+		r.read(inos, each*mib)
+		rows := 0.0
+		_, err := r.Master(r.Leader()).Inspect(func(v meta.View) error {
+			return v.Rows.Scan(row.Key0(row.KindExtent), row.Key0(row.KindExtent+1), func(_, _ []byte) (bool, error) { rows++; return true, nil })
+		})
+		r.ok(err)
+		r.atMost("rows for a MiB", rows/(files*each), 0.6)
 	})
 }
 

@@ -44,6 +44,18 @@ func TestOldVersionsCloseAtOnceAndAcrossBoundaries(t *testing.T) {
 	h.do(t, "check")
 }
 
+func TestFailedMoveOfAStrangerClosesNoOldVersions(t *testing.T) {
+	t.Parallel()
+	must(t, os.Chmod(binaries, 0o755))
+	c := newCluster(t, options{masters: 1})
+	h := history{c, t, c.mount(t).dir} // without a trash, for which a mount looks the remover up anyway
+	h.run(0, "mkdir -m777 all; mkdir -m700 bob; chown 1002 bob; dfs quota set bob 1G")
+	h.run(1001, "cd all; for d in renamed removed moved; do mkdir -p $d/sub; chmod 777 $d; echo x >$d/sub/f; done; chmod 777 moved/sub")
+	h.run(0, "dfs snapshot create s")
+	h.run(1002, "cd all; "+failsWith("mv renamed removed ../bob", "denied")+"mv moved ../bob")
+	h.run(1001, "mv all/renamed all/new; rm -r all/removed; cd .dfs-snapshots/s/all; cat renamed/sub/f removed/sub/f; cat moved/sub/f 2>&1 | grep denied")
+}
+
 func TestRemovalHidesNoProtectedFile(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "mkdir -p t/z other/z; touch t/g t/z/f; chattr +i t/z/f; "+failsWith("dfs remove t --yes", "z/f.*immutable")+"test -e t/g -a -e t/z/f",
@@ -142,6 +154,10 @@ func TestRestoreSeesNewReadersBelowAClosedParent(t *testing.T) {
 	h.run(0, "mkdir -p all/t/ann; chmod 700 all all/t/ann; cd all/t; echo secret | tee ann/f ann/g; dfs snapshot create s; rm -r ann; mkdir ann",
 		"cd all/t; "+failsWith("dfs snapshot restore ann/f --at s --yes", "new readers")+failsWith("dfs trash restore ann/g --yes", "new readers"),
 		"cd all/t; chmod 700 ann; dfs snapshot restore ann/f --at s --yes; dfs trash restore ann/g --yes; cat ann/f ann/g")
+
+	refused := failsWith("dfs snapshot restore p --at t --yes", "new readers.*p/sub") + failsWith("dfs trash restore p/sub/f --yes", "new readers")
+	h.run(0, "mkdir -p p/sub; chmod 700 p; echo secret >p/sub/f; dfs snapshot create t; rm -r p; mkdir -p p/sub; chown 1002 p/sub",
+		refused+"chmod 700 p; "+refused+"mv p/sub away; dfs snapshot restore p --at t --yes; cat p/sub/f")
 }
 
 func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
@@ -164,7 +180,8 @@ func TestCommandsOverlookNoObjectBesideAPrefix(t *testing.T) {
 }
 
 func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
-	newHistory(t).run(0, "mkdir q r d; dfs quota set q 1G; dfs quota set r 1G; echo secret | tee s t old d/s; echo other >d/o; dfs snapshot create s",
+	h := newHistory(t)
+	h.run(0, "mkdir q r d; dfs quota set q 1G; dfs quota set r 1G; echo secret | tee s t old d/s; echo other >d/o; dfs snapshot create s",
 		"rm t; mv s old d .dfs-trash/t q; mv q/s r; mv q/d/s q/d/g; rm r/s q/d/g q/t q/old",
 		failsWith("dfs purge old --yes", "other-paths")+"dfs purge old --yes --other-paths; for f in r/s q/d/g q/t; do dfs purge $f --yes --other-paths; done",
 		`sleep 1.1; cat .dfs-snapshots/s/d/o; test -z "$(grep -r secret .dfs-snapshots/s .dfs-trash q/.dfs-trash r/.dfs-trash)"`,
@@ -176,6 +193,13 @@ func TestPurgeFollowsMovesAcrossABoundary(t *testing.T) {
 		"rm -r c; mv .dfs-trash/c back; mv back/f out; rm out back/sub/gone; dfs purge out --yes --other-paths; dfs purge back/sub/gone --yes --other-paths",
 		"mv e aside; echo work >aside/later; rm -r aside; dfs snapshot restore e --at second --yes; mv e last; dfs purge -r last --yes; cat .dfs-trash/aside/later",
 		"! grep -rs leak .dfs-snapshots/first .dfs-snapshots/second .dfs-trash q/.dfs-trash | grep .")
+
+	h.run(0, "echo secret | tee py gnu; touch q/py q/gnu; dfs snapshot create third")
+	if m := h.mount(t).dir; syscall.Rename(m+"/py", m+"/q/py") != syscall.EXDEV { // as shutil.move begins
+		t.Fatal("the rename does not fail with EXDEV")
+	}
+	h.run(0, "cp py q/py; mv gnu q; rm py q/py q/gnu; "+failsWith("dfs purge q/py --yes", "no version is left.*/py"),
+		"dfs purge py --yes; dfs purge q/gnu --yes --other-paths; ! grep -rs secret .dfs-snapshots/third .dfs-trash")
 }
 
 func TestRefusedRenameClosesOldVersionsButDestroysNone(t *testing.T) {
@@ -245,4 +269,21 @@ func TestTrashRestoreLeavesTheJournalOfACommit(t *testing.T) {
 
 func TestAttributesOfAFileAreBounded(t *testing.T) {
 	newHistory(t).run(0, `touch x; v=$(printf %060000d 0); for i in $(seq 17) 1; do setfattr -n user.$i -v $v x; done; `+failsWith("setfattr -n user.18 -v $v x", "No space"))
+}
+
+func TestCommandsOfHistoryTakeAPathAsTheKernelDoes(t *testing.T) {
+	newHistory(t).run(0, "mkdir -p releases/42 releases/conf conf; ln -s releases/42 current; echo meant >releases/conf/env; echo other >conf/env; dfs snapshot create s",
+		"echo today | tee conf/new releases/conf/env; cd current; dfs snapshot restore ../conf --at s --yes; grep meant ../conf/env; grep today ../../conf/new",
+		"rm conf/env releases/conf/env; dfs trash restore current/../conf/env; test ! -e conf/env; rm releases/conf/env",
+		"dfs trash empty current/../conf --yes; test ! -e releases/conf/.dfs-trash/env; test -e conf/.dfs-trash/env",
+		"dfs purge current/../conf/env --yes; test ! -e .dfs-snapshots/s/releases/conf/env; grep other .dfs-snapshots/s/conf/env",
+		failsWith("dfs purge -r current --yes", "purge releases/42")+"test -L .dfs-snapshots/s/current",
+		"ln -s env conf/link; "+failsWith("dfs purge conf/link --yes", "purge conf/env"),
+		"dfs snapshot restore current --at s --yes 2>&1 | grep 'about the link alone'")
+}
+
+func TestTrashRestoreNamesReplacedFilesAndJournals(t *testing.T) {
+	newHistory(t).run(0, "mkdir d; echo 1 | tee d/thesis d/notes; echo 2 >stale; mv stale d/thesis; rm d/notes; "+
+		"dfs trash restore d --since 1h 2>&1 | grep 'replaced.*d/thesis'; grep 1 d/notes; grep 2 d/thesis",
+		"echo 1 | tee db db-wal; rm db db-wal; dfs trash restore db --since 1h 2>&1 | grep 'journals.*db-wal'")
 }

@@ -29,6 +29,7 @@ import (
 const (
 	healthyTimeout = 60 * time.Second // for a new cluster to be healthy
 	stopTimeout    = 20 * time.Second // for a daemon to end after SIGTERM
+	stall          = 8 * time.Second  // what a busy machine may add to a timeout; far below the default of op-timeout
 )
 
 // process is one daemon that can be killed, paused and started again with the

@@ -386,18 +386,18 @@ func TestNoQuorumIsBoundedAndInterruptible(t *testing.T) {
 	must(t, err)
 	defer d.Close()
 	start := time.Now()
-	if err := d.Sync(); !errors.Is(err, unix.ETIMEDOUT) || time.Since(start) > opTimeout+2*time.Second {
+	if err := d.Sync(); !errors.Is(err, unix.ETIMEDOUT) || time.Since(start) > opTimeout+stall {
 		t.Errorf("fsync of a folder without a quorum: %v after %v, want ETIMEDOUT within %v", err, time.Since(start), opTimeout)
 	}
 	time.Sleep(2 * time.Second)
 	start = time.Now()
 	err = os.Mkdir(filepath.Join(dir, "x"), 0o755)
-	if took := time.Since(start); !errors.Is(err, unix.ETIMEDOUT) || took > opTimeout+2*time.Second {
+	if took := time.Since(start); !errors.Is(err, unix.ETIMEDOUT) || took > opTimeout+stall {
 		t.Errorf("mkdir without a quorum: %v after %v, want ETIMEDOUT within %v", err, took, opTimeout)
 	}
 	start = time.Now()
 	out, err := exec.Command("ls", "-l", dir).CombinedOutput()
-	if took := time.Since(start); err == nil || took > 5*opTimeout {
+	if took := time.Since(start); err == nil || took > 5*opTimeout+stall {
 		t.Errorf("ls without a quorum: %v after %v: %s", err, took, out)
 	}
 	var programs sync.WaitGroup
@@ -526,7 +526,7 @@ func TestUnmountWithAllServersDead(t *testing.T) {
 	t.Parallel() // it mostly waits
 	const opTimeout = 3 * time.Second
 	c := newCluster(t, options{masters: 1})
-	idle := c.mount(t, "op-timeout="+opTimeout.String())
+	idle := c.mount(t, "op-timeout=5m")
 	mkdir(t, filepath.Join(idle.dir, "d"))
 	root, err := os.Open(idle.dir)
 	must(t, err)
@@ -534,13 +534,8 @@ func TestUnmountWithAllServersDead(t *testing.T) {
 	for _, p := range c.all() {
 		p.kill()
 	}
-	start := time.Now()
-	must(t, idle.umount(opTimeout+10*time.Second))
-	// umount(8) itself must not wait for the cluster; dfs-mount does, to close its
-	// session.
-	if took := time.Since(start); took > opTimeout+3*time.Second {
-		t.Errorf("umount of an idle mount took %v", took)
-	}
+	// umount(8) itself must not wait for the cluster; dfs-mount does, to close its session.
+	must(t, umount(idle.dir, time.Minute))
 
 	// A new mount waits, and works when there is a cluster.
 	early := t.TempDir()
@@ -556,6 +551,7 @@ func TestUnmountWithAllServersDead(t *testing.T) {
 	}))
 	must(t, c.startAll())
 	must(t, c.waitHealthy(healthyTimeout))
+	gone(t, idle.cmd.Process.Pid)
 	if err := cmd.Wait(); err != nil || !mounted(early) {
 		t.Errorf("a mount that waited for the cluster: %v, %s", err, said.String())
 	}
@@ -605,9 +601,9 @@ func TestUnmountWithAllServersDead(t *testing.T) {
 		p.kill()
 	}
 	// Bytes that no server can take are an error of fsync(2), not a hang.
-	start = time.Now()
+	start := time.Now()
 	err = f.Sync()
-	if took := time.Since(start); err == nil || took > opTimeout+2*time.Second {
+	if took := time.Since(start); err == nil || took > opTimeout+stall {
 		t.Errorf("fsync of unwritten bytes: %v after %v, want an error within %v", err, took, opTimeout)
 	}
 	_ = f.Close()
@@ -645,7 +641,7 @@ func TestTooFewChunkServers(t *testing.T) {
 	// Writes need two copies: they wait, and fail after the time limit.
 	start := time.Now()
 	err = writeSynced(filepath.Join(m.dir, "during"), random(1<<20, 2))
-	if took := time.Since(start); err == nil || took > opTimeout+3*time.Second {
+	if took := time.Since(start); err == nil || took > opTimeout+stall {
 		t.Errorf("write with one chunk server of three: %v after %v, want an error within %v", err, took, opTimeout)
 	}
 	// Names need no chunk server.

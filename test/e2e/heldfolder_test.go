@@ -12,11 +12,11 @@ func TestHeldFolderComesBackFromTheTrash(t *testing.T) {
 	m := h.mount(t)
 	h.run(0, "dfs trash set . 1d --all; mkdir -p d/s; echo x >d/s/f")
 	takeOver := func() { m.replace(t, syscall.SIGKILL) }
-	for _, between := range []func(){func() {}, takeOver} {
+	for remove, between := range map[string]func(){"rm -r d": func() {}, "rm -rf d": takeOver, "rm d/s/f; mkdir d/n; mv -T d/n d/s; mv d/s n": func() {}} {
 		held, err := os.Open(m.dir + "/d/s")
 		must(t, err)
 		between()
-		command(t, m.dir, "rm", "-r", "d")
+		command(t, m.dir, "sh", "-ec", remove)
 		between()
 		h.run(0, "dfs trash restore d --yes")
 		back, err := os.Open(m.dir + "/d/s")

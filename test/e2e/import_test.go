@@ -25,7 +25,7 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 	env := "export S=" + t.TempDir() + " DFS_MANIFEST=" + t.TempDir() + " AWS_ACCESS_KEY_ID=" + s3ID + " AWS_SECRET_ACCESS_KEY=" + s3Secret +
 		" DFS_ENDPOINT=" + regexp.MustCompile(`serving S3" url=(\S+)`).FindStringSubmatch(lastLines(gateway.log, 1000))[1] +
 		`; unset AWS_SESSION_TOKEN AWS_CA_BUNDLE; same() { rsync -niaHAXc --delete $S/ $1 >said; cat said; test ! -s said; }; `
-	h.run(0, env+`(cd $S; mkdir -p d/e; echo one >d/f; ln d/f link; ln -s /etc sym; mkfifo fifo; mknod null c 1 3; touch "$(printf 'a\377')"
+	h.run(0, env+`chmod 755 $S/..; (cd $S; mkdir -p d/e; echo one >d/f; ln d/f link; ln -s /etc sym; mkfifo fifo; mknod null c 1 3; touch "$(printf 'a\377')"
 			head -c 3000000 /dev/urandom >large; chown -h 7:8 large sym; chmod 6755 large; echo x | dd of=sparse bs=1M seek=9
 			setfacl -m u:9:r d/f fifo; setfacl -dm g:9:rx d; setfattr -n user.a -v b d large; setfattr -hn trusted.a -v b sym)
 		dfs import $S new/home --dry-run | grep 'create  new/home/d/f'; test ! -e new
@@ -36,6 +36,8 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 			failsWith("dfs import $S --root /new/home/sym", "no symlink")+failsWith("dfs import $S/none other", "no such file")+"test ! -e other",
 		env+"mkdir $S/bound; mount --bind new/home/d $S/bound; trap 'umount $S/bound; rmdir $S/bound' EXIT; "+
 			failsWith("dfs import $S new/home --delete --yes", "overlap")+"test ! -e new/home/bound",
+		env+`mkdir -p flags/d; echo x >flags/f; chattr +a flags/d; chattr +i flags/f; dfs import flags kept
+		got=$(lsattr -d kept/d kept/f | tr -d - | xargs); chattr -R -ia flags kept; test "$got" = "a kept/d i kept/f"`,
 		env+"mkdir $S/.dfs-trash; "+failsWith("dfs import $S new/home", "not kept: new/home/.dfs-trash")+"rmdir $S/.dfs-trash")
 
 	long := strings.Repeat("l", 300)
@@ -62,4 +64,14 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 			t.Errorf("%.9s has %s, want %s", key, got, want)
 		}
 	}
+}
+
+func TestImportNoticesALostMount(t *testing.T) {
+	h := newHistory(t)
+	must(t, buildMirror())
+	h.run(0, "export S="+t.TempDir()+" DFS_MANIFEST="+t.TempDir()+`; mkdir -p $S/disk/in $S/up/point/in/stub; touch $S/disk/in/f
+		all="up up/point up/point/in"; mount --bind $S/disk $S/up/point
+		(trap 'umount $S/up/point' EXIT; for d in $all; do dfs import $S/$d ${d##*/}; done)
+		for d in $all; do for flag in -y "--delete -y"; do `+failsWith("dfs import $S/$d ${d##*/} $flag", "was mounted")+`done; done
+		ls up/point/in/f point/in/f in/f; rm $DFS_MANIFEST/*/mount-*; dfs import $S/up/point/in in`)
 }

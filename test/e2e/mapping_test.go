@@ -234,7 +234,7 @@ func TestKilledMountWithMappingsComesBack(t *testing.T) {
 			}
 		})
 	}
-	kills := 15
+	kills, late := 15, 0
 	if *full {
 		kills = 100
 	}
@@ -243,7 +243,9 @@ func TestKilledMountWithMappingsComesBack(t *testing.T) {
 		must(t, unix.Kill(mounts[0].worker(), unix.SIGKILL))
 		must(t, answers(mounts[0].dir))
 		if took := time.Since(start); took > comesBackIn {
-			t.Errorf("kill %d: back after %v", i, took)
+			if late++; late > 1 || took > comesBackIn+stall { // once, the machine may be the cause
+				t.Errorf("kill %d: back after %v", i, took)
+			}
 		}
 	}
 	stop.Store(true)

@@ -24,6 +24,57 @@ const (
 	sameTrees = `same() { rsync -niaHAXc --exclude .s3-uploads --delete $1/ $2 >all; sed '/ \.\/$/d' all >said; cat said; test ! -s said; }; `
 )
 
+func TestBackupRestoredInPlaceGetsNoNewReader(t *testing.T) {
+	h := newHistory(t)
+	h.startMirror()
+	refused := func(args string) string { return failsWith("dfs backup restore $V/r "+args, "would get the old files") }
+	h.run(0, "V="+t.TempDir()+`; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; echo secret >pw
+		mkdir -p team/d/e; touch team/d/e/f team/d/e/g; chgrp 7 team; chmod 750 team; setfacl -m u:8:rx team; dfs backup add team/d $V/r
+		rm team/d/e/f; dfs backup restore $V/r team/d -y; rm team/d/e/f; dfs backup restore $V/r team/d/e --only e -y; rm team/d/e/f
+		setfacl -m u:9:rx team; `+refused("team/d -y")+refused("team/d/e --only e -y")+`
+		setfacl -x u:9 team; mv team/d out; `+refused("out -y")+`
+		test ! -e out/e/f; dfs backup restore $V/r out -y --allow-new-readers; test -e out/e/f`)
+}
+
+func TestBackupRestoredInPlaceGivesNewerGrantsNoOldFiles(t *testing.T) {
+	h := newHistory(t)
+	h.startMirror()
+	_, client := h.localS3(t)
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; "
+	refused := func(args, folder string) string {
+		return failsWith("dfs backup restore $V/r "+args, folder+". has been shared since the backup")
+	}
+	h.run(0, env+`echo secret >pw; mkdir -p box/top/old box/top/mount box/top/key box/top/web; for d in box/top/*; do touch $d/f; done
+		dfs auth require; dfs auth token --path box/top/old; dfs backup add box/top $V/r; dfs snapshot create s; rm box/top/*/f; sleep 1.1
+		dfs auth token --path box/top/old; dfs s3 key add owner --path box/top/key --user 0; dfs backup restore $V/r box/top -y; rm box/top/*/f
+		dfs s3 key add bob --path box/top/key --user 7; `+refused("box/top -y", "key")+refused("box/top/key --only key -y", "")+`dfs s3 key remove bob
+		dfs s3 key add bob --path box --user 7; `+refused("box/top -y", "")+"dfs s3 key remove bob; dfs s3 bucket add web box/top/web")
+	must(t, client.Put("web?policy", []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::web/*"}]}`)))
+	h.run(0, env+refused("box/top -y", "web")+failsWith("dfs snapshot restore box/top --at s -y", "bucket .web., which is newer")+
+		"dfs auth token --path box/top/mount; "+refused("box/top/mount --only mount -y", "")+"test ! -e box/top/mount/f -a ! -e box/top/web/f")
+}
+
+// A round gives the mode 0 to what has its new name and its old contents.
+func TestS3DoesNotPassWhatAMirrorHasClosed(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	b.startMirror()
+	_, client := b.localS3(t)
+	a.run(0, `mkdir -p site/d; echo x | tee site/open site/f site/d/f; chmod 0 site/f site/d
+		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /site -o name >token`)
+	b.run(0, `dfs mirror add `+a.addrs[0]+` box/site --token-file `+a.dir+`/token`)
+	for _, promoted := range []bool{false, true} {
+		if promoted {
+			b.run(0, "dfs mirror promote box/site")
+		}
+		for _, key := range []string{"open", "f", "d/f"} {
+			if _, err := client.Get("box/site/" + key); (err == nil) != (promoted || key == "open") {
+				t.Errorf("GET of %s, promoted %v: %v", key, promoted, err)
+			}
+		}
+	}
+}
+
 func TestDiffAndBackupAsTheManualHasThem(t *testing.T) {
 	h := newHistory(t)
 	tool(t, "restic", "restic")
@@ -49,13 +100,18 @@ END
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
 		dfs quota list | grep "restored.*7.0 GiB"
 		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
-		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
+		cp -a $V/site $V/linked; mv $V/linked/data own/packs; ln -s $PWD/own/packs $V/linked/data
+		`+failsWith("dfs backup restore $V/linked own --password-file pw --delete --yes", "overlap")+`
+		ln -s $PWD/own/packs $V/out/e/packs; `+failsWith("dfs import $V/out/e own --delete --yes", "symlink into the target")+`
+		rm $(ls -S $V/site/data/*/* | head -n 1); `+failsWith("dfs backup now site", "damaged")+failsWith("dfs backup verify site", "rebuild-index")+failsWith("dfs backup now site", "damaged")+`
 		dfs status | grep BACKUP_DIFFERS
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
 		env+`mkdir -p ann/mail; chmod 700 ann; dfs backup add ann/mail $V/mail --password-file pw
 		for to in open ann/again; do dfs backup restore $V/mail $to --password-file pw; done; test "$(stat -c %a open ann/again | xargs)" = "700 755"
 		dfs snapshot create swap; mv ann/mail ann/old; mv ann/again ann/mail; dfs diff ann/old --since swap; `+failsWith("dfs diff ann/mail --since swap", "something else")+
 			`rm -r ann; mkdir -p ann/mail; `+failsWith("dfs diff ann/mail --since swap", "something else"),
+		failsWith("dfs diff site --since 2020-02-03", "as old as 2020-02-03 00:00:00"),
+		env+"echo other >pw2; "+failsWith("RESTIC_PASSWORD_FILE=pw2 dfs backup add site $V/site", "right secrets"),
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
 	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,

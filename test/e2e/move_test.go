@@ -26,9 +26,12 @@ func (n *names) write(t *testing.T, h *hosts) {
 	must(t, os.WriteFile(n.file, []byte(text.String()), 0o644))
 }
 
-// line makes a command line use the names.
+// line makes a command line use the names. Its mount namespace drops the copies of other tests' mounts, because a copy
+// keeps dfs-mount running after their unmount.
 func (n *names) line(args []string) []string {
-	return append([]string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, n.file}, args...)
+	const script = `umount --all --types fuse.dfs --lazy --no-canonicalize --internal-only 2>/dev/null
+mount --bind "$0" /etc/hosts && exec "$@"`
+	return append([]string{"unshare", "--mount", "sh", "-c", script, n.file}, args...)
 }
 
 // move gives a host another address.

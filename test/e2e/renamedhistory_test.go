@@ -28,6 +28,14 @@ func TestRestoreGivesNoNewKeyOrBucketTheOldFiles(t *testing.T) {
 		"rmdir top/x top/web; "+failsWith(restore, "key .bob.*bucket .web"))
 }
 
+func TestRestoreGivesNoMovedKeyOrBucketTheFilesOfItsNewPath(t *testing.T) {
+	h := newHistory(t)
+	refused := failsWith("dfs snapshot restore top --at s --yes", "key .ann.*elsewhere.*bucket .web.*elsewhere")
+	h.run(0, "mkdir -p top/www top/archive; echo secret >top/archive/f; dfs s3 key add ann --path top/www --user 0; dfs s3 bucket add web top/www; sleep 1.1; dfs snapshot create s",
+		"rm -r top/archive; mv top/www top/archive; "+refused+failsWith("dfs snapshot restore top/archive/f --at s --yes", "elsewhere")+"test ! -e top/archive/f",
+		"mv top/archive top/www; dfs snapshot restore top --at s --yes; test -e top/archive/f")
+}
+
 func TestTrashRestoreNamesWhatStays(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "mkdir -m777 team team/d; touch team/d/mine team/d/other; chown 1001 team/d team/d/mine; rm -r team/d",

@@ -11,21 +11,13 @@ func TestGatewayExitsAndBackupsGoOnAfterARollbackOfAllServers(t *testing.T) {
 	h.startMirror()
 	gateway, s3 := h.localS3(t)
 	old, repository := t.TempDir(), t.TempDir()+"/box"
-	const folders = " master-1 chunk-1 chunk-2 chunk-3 "
-	whileOff := func(line string) {
-		for _, p := range h.all() {
-			must(t, p.stop())
-		}
-		command(t, h.cluster.dir, "sh", "-ec", line)
-		must(t, h.startHealthy())
-	}
 	h.run(0, "echo secret >pw; sync pw; dfs backup add box "+repository+" --password-file pw --every 1h")
-	whileOff("cp -a" + folders + old)
+	h.whileOff("cp -a" + serverFolders + old)
 	must(t, s3.Put("box/lost", []byte("lost")))
 	h.run(0, "dfs backup now box")
 	must(t, umount(h.dir, time.Minute))
 	time.Sleep(4 * time.Second) // heartbeats tell of these changes
-	whileOff("rm -r" + folders + "; mv " + old + "/* .")
+	h.whileOff("rm -r" + serverFolders + "; mv " + old + "/* .")
 
 	must(t, eventually(time.Minute, "the gateway's exit", func() error {
 		if gateway.alive() {
@@ -37,4 +29,32 @@ func TestGatewayExitsAndBackupsGoOnAfterARollbackOfAllServers(t *testing.T) {
 	must(t, clientOfS3(gateway).Put("box/new", []byte("new")))
 	h.dir = h.mount(t).dir
 	h.run(0, `dfs backup now box; dfs backup verify box; test "$(ls box)" = new`)
+}
+
+func TestMirrorStopsWhenItsSourceIsRolledBack(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b, old := history{other, t, other.mount(t).dir}, t.TempDir()
+	b.startMirror()
+	a.run(0, "mkdir site; export DFS_MASTERS="+a.addrs[0]+"; dfs auth require; dfs auth token --role mirror --path /site -o name >token")
+	b.run(0, "dfs mirror add "+a.addrs[0]+" site --every 1h --token-file "+a.dir+"/token")
+	a.whileOff("cp -a" + serverFolders + old)
+	a.run(0, "echo new >site/new")
+	b.run(0, "dfs mirror now site || dfs mirror now site; test -e site/new") // the first may meet a broken connection
+	must(t, umount(a.dir, time.Minute))
+	a.whileOff("rm -r" + serverFolders + "; mv " + old + "/* .")
+	must(t, eventually(time.Minute, "the question", func() error {
+		return b.try(0, failsWith("dfs mirror now site", "gone back to a state before"))
+	}))
+	b.run(0, "test -e site/new; dfs mirror accept site; dfs mirror now site; test ! -e site/new")
+}
+
+const serverFolders = " master-1 chunk-1 chunk-2 chunk-3 "
+
+// whileOff runs a line in the cluster's folder while its servers are stopped.
+func (h history) whileOff(line string) {
+	for _, p := range h.all() {
+		must(h.t, p.stop())
+	}
+	command(h.t, h.cluster.dir, "sh", "-ec", line)
+	must(h.t, h.startHealthy())
 }

@@ -245,9 +245,10 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	must(t, cmp.Or(err, buildS3()))
 	dir, program := t.TempDir(), filepath.Join(binaries, "dfs")
 	ready := func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }
-	start := func(secret string) (c *s3client.Client, kill func()) {
+	start := func(secret string, more ...string) (c *s3client.Client, kill func()) {
 		cmd := exec.Command(program, "serve", "--dir", dir, "--listen", addrs[0])
 		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one:download,two"}, t.Output()
+		cmd.Env = append(cmd.Env, more...)
 		must(t, cmd.Start())
 		kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 		t.Cleanup(kill)
@@ -268,6 +269,7 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	if text := admin("status"); strings.Contains(text, "copies=3") || !strings.Contains(text, "copies=1") {
 		t.Error(text)
 	}
+	refusal(t, "a second start", "another dfs uses", "dfs", "serve", "--dir", dir, "--listen", addrs[0])
 	if kill(); ready() == nil {
 		t.Error("the health check passes without a server")
 	}
@@ -282,10 +284,19 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	}
 	command(t, dir, "sh", "-ec", `export DFS_MASTERS=$(cat masters); $0 s3 key policy dev addonly; $0 s3 key policy dev | grep ReplaceObject`, program)
 	kill()
-	third, _ := start("the policy stays")
+	_, kill = start("the policy stays", "DFS_REGION=eu-central-1")
+	if text := admin("s3 key add other --user 0 --path /"); !strings.Contains(text, "AWS_REGION=eu-central-1") {
+		t.Errorf("want the region of the gateway: %s", text)
+	}
+	// This is what a start leaves that dies while it replaces the key.
+	command(t, dir, "sh", "-ec", `export DFS_MASTERS=$(cat masters); $0 s3 key policy dev >s3.policy; $0 s3 key remove dev`, program)
+	kill()
+	third, kill := start("also after a crash")
 	if must(t, third.Put("two/k", nil)); third.Put("two/k", nil) == nil {
 		t.Error("a key that may only add has replaced an object")
 	}
+	kill()
+	command(t, dir, "sh", "-c", `rm -r master*; timeout 60 $0 serve --dir . 2>&1 | grep 'lacks its metadata'`, program)
 }
 
 func TestS3AndAMountShareABucket(t *testing.T) {

@@ -103,7 +103,7 @@ func (w *twin) round(snapshot string, long bool) {
 	}
 
 	top := w.top()
-	undo := w.c.do(w.t, "snapshot", "restore", w.onDFS(top), "--at", snapshot, "--yes") + w.c.do(w.t, "snapshot", "restore", w.onDFS("o"), "--at", snapshot, "--yes")
+	undo := w.c.do(w.t, "snapshot", "restore", w.onDFS(top), "--at", snapshot, "--yes", "--allow-new-readers") + w.c.do(w.t, "snapshot", "restore", w.onDFS("o"), "--at", snapshot, "--yes")
 	undo += w.c.do(w.t, "snapshot", "restore", w.onDFS("v"), "--at", snapshot, "--yes")
 	must(w.t, shellAs(0, w.local, "rm -r now/v; cp -a then/v now/v"))
 	w.checkVersions()

@@ -102,6 +102,9 @@ func (r *run) write(bucket kind, k, source *key) string {
 		if k == source && strings.Contains(r.do("GET", "?versioning", ""), "Suspended") { // MinIO would change the version in place
 			return ""
 		}
+		if k == source && from != k.path && strings.Contains(r.do("HEAD", from, ""), `-1" X-Amz-Version-Id`) { // MinIO would keep the ETag of the parts
+			return ""
+		}
 		if slices.Contains(headers, "X-Amz-Tagging") { // MinIO takes the tags also without it
 			headers = append(headers, "X-Amz-Tagging-Directive", "REPLACE")
 		}

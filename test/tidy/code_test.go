@@ -131,6 +131,7 @@ var bans = []ban{
 	// memberlist wants a *log.Logger; gossip gives it one that writes to slog.
 	{"log", "*", func(s *source) bool { return notTest(s) && s.dir != "gossip" }, "log/slog, the logger that was passed in"},
 	{"testing/synctest", "Test", func(s *source) bool { return s.dir != "internal/virtualtime" }, "virtualtime.Test, in which the race detector does not crash"},
+	{"path/filepath", "Abs", func(s *source) bool { return notTest(s) && !has("internal/input meta/certs", s.dir) }, "input.Path, which follows a symlink before .."},
 	{"io/ioutil", "*", anywhere, "io and os"},
 	{"net/http", "DefaultServeMux Handle HandleFunc", notTest, "a mux of its own"},
 }

@@ -14,7 +14,8 @@ import (
 // CountQueued has the inodes of a change count it, until UncountQueued.
 //
 // +checklocks:l.Mu
-func (l *Table) CountQueued(inos []dfs.Ino, commit bool) (counted []*Entry) {
+func (l *Table) CountQueued(inos []dfs.Ino, commit bool) []*Entry {
+	counted := make([]*Entry, 0, len(inos))
 	for _, ino := range inos {
 		n := l.inodes[ino]
 		if n.Queued++; commit {

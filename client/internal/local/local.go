@@ -31,7 +31,7 @@ type Changer struct {
 // change, or nil if that is impossible here.
 func (h *Changer) Make(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Table, at dfs.Time) *queue.Change) bool {
 	l := h.Leases
-	if !h.May(cred) || !l.Valid() || !h.Changes.Open() {
+	if !h.May(cred) || !h.Changes.Open() {
 		return false
 	}
 	s := h.Link.Current.Load()

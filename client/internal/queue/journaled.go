@@ -2,7 +2,6 @@ package queue
 
 import (
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/client/journal"
@@ -15,11 +14,12 @@ const inoField = 2000
 
 // JournalMutation returns an entry with a change, which the caller has to publish.
 func JournalMutation(j *journal.Journal, m *metapb.Mutation, inos ...dfs.Ino) *journal.Entry {
-	e := j.Take(proto.Size(m) + len(inos)*(protowire.SizeTag(inoField)+protowire.SizeFixed64()))
-	b, _ := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(e.Buffer[:0], m) // it has no text that could be invalid
+	b := make(wire, 0, 256).mutation(m)
 	for _, ino := range inos {
 		b = protowire.AppendFixed64(protowire.AppendTag(b, inoField, protowire.Fixed64Type), uint64(ino))
 	}
+	e := j.Take(len(b))
+	copy(e.Buffer, b)
 	e.Place()
 	return e
 }

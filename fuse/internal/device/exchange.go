@@ -33,6 +33,7 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 
 // RequestBuffers has the free ones. Those in kept outlive a collection, because a new one costs as much as a hundred requests.
 type RequestBuffers struct {
+	last atomic.Pointer[RequestBuffer] // the processor may still have its first page
 	kept chan *RequestBuffer
 	more sync.Pool
 }
@@ -40,7 +41,7 @@ type RequestBuffers struct {
 // NewRequestBuffers returns buffers for the readers of one mount, or of a crowd.
 func NewRequestBuffers() *RequestBuffers {
 	kept := SpareReaders() + 2
-	p := &RequestBuffers{kept: make(chan *RequestBuffer, kept), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
+	p := &RequestBuffers{kept: make(chan *RequestBuffer, kept-1), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
 	for range kept {
 		p.put(newRequestBuffer())
 	}
@@ -48,6 +49,9 @@ func NewRequestBuffers() *RequestBuffers {
 }
 
 func (p *RequestBuffers) get() *RequestBuffer {
+	if b := p.last.Swap(nil); b != nil {
+		return b
+	}
 	select {
 	case b := <-p.kept:
 		return b
@@ -57,6 +61,9 @@ func (p *RequestBuffers) get() *RequestBuffer {
 }
 
 func (p *RequestBuffers) put(b *RequestBuffer) {
+	if p.last.CompareAndSwap(nil, b) {
+		return
+	}
 	select {
 	case p.kept <- b:
 	default:

@@ -69,6 +69,7 @@ const (
 // Numbers of the kernel's protocol that go-fuse does not export.
 const (
 	codeForget      = 2
+	CodeRmdir       = 11
 	codeRead        = 15
 	CodeRelease     = 18
 	codeGetXAttr    = 22

@@ -15,8 +15,9 @@ type Table struct {
 }
 
 type stripe struct {
-	mu sync.Mutex
-	of map[dfs.Ino]view
+	mu     sync.Mutex
+	of     map[dfs.Ino]view
+	edited view // for edit, whose own variable would cost an allocation
 }
 
 // Rights is the attributes by which the kernel checks permissions.
@@ -108,10 +109,9 @@ func (t *Table) edit(ino dfs.Ino, change func(*view)) (known bool) {
 	s := t.stripe(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v, known := s.of[ino]
-	if known {
-		change(&v)
-		s.of[ino] = v
+	if s.edited, known = s.of[ino]; known {
+		change(&s.edited)
+		s.of[ino] = s.edited
 	}
 	return known
 }

@@ -84,18 +84,22 @@ func serve(verb string) error {
 }
 
 func restore(ctx context.Context, admin *adminclient.Client, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
-	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino, since time.Time) (func(*dfs.Attr) bool, [][]byte, error) {
+	done, err := ingest.Restore(ctx, fs, job, func(top dfs.Ino, since time.Time) (settings.Grants, error) {
 		return settings.Granted(ctx, admin, top, since)
 	}, tell)
 	if err != nil || len(done.Settings) == 0 {
 		return err
 	}
-	encoded, buckets := settings.Disarm(done.Settings)
-	if len(buckets) > 0 {
-		tell(transfer.Event{Note: fmt.Sprintf("the buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled", buckets)})
+	encoded, buckets := settings.Block(done.Settings)
+	apply, unless := settings.Add, "unless they exist already, "
+	if job.Settings {
+		apply, unless = settings.Apply, ""
 	}
-	refused, err := settings.Apply(ctx, admin, fs, done.Top, encoded)
-	for _, why := range refused {
+	if len(buckets) > 0 {
+		tell(transfer.Event{Note: fmt.Sprintf("%sthe buckets %q have their old policies, but block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled", unless, buckets)})
+	}
+	refused, err := apply(ctx, admin, fs, done.Top, encoded)
+	for _, why := range append(refused, settings.Suspended(encoded)...) {
 		tell(transfer.Event{Lost: &transfer.Item{Text: why.Error()}})
 	}
 	if err != nil {

@@ -275,7 +275,7 @@ var ErrNotMounted = errors.New("not on a dfs mount; use --root for a path from t
 
 // MountOf finds the dfs mount that path lies on.
 func MountOf(path string) (mountinfo.Mount, error) {
-	abs, err := filepath.Abs(path)
+	abs, err := input.Path(path)
 	if err != nil {
 		return mountinfo.Mount{}, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/input"
 	"dfs/proto/adminpb"
 )
 
@@ -24,7 +25,7 @@ func RootFlag(cmd *cobra.Command, fromRoot *bool) {
 
 // Deepest splits a path on a mount into the deepest folder that exists, and the rest.
 func (g *Env) Deepest(ctx context.Context, path string) (folder, rest string, err error) {
-	folder, err = filepath.Abs(path)
+	folder, err = input.Path(path)
 	if err != nil {
 		return "", "", err
 	}

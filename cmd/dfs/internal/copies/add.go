@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -103,7 +102,7 @@ func repositoryOf(text string) (string, error) {
 	} else if first, _, _ := strings.Cut(text, "/"); strings.Contains(first, ":") || text == "" || !utf8.ValidString(text) {
 		return "", cli.Usagef("want a folder on the machine of dfs-mirror, or s3://BUCKET/PREFIX with --endpoint")
 	}
-	return filepath.Abs(text)
+	return input.Path(text)
 }
 
 func (g *verbs) newAddBackup() *cobra.Command {
@@ -136,12 +135,14 @@ whenever the password is given.
 				return cli.Usagef("%s is on a mount of dfs, and may be lost with the folder: use another disk, or a bucket", place)
 			}
 			req, isNew, err := g.request(cmd, mirrorpb.Copy_BACKUP, folder, place)
-			if err == nil && (isNew || passwordFile != "") {
+			if err == nil && (isNew || command.PasswordFile(passwordFile) != "") {
 				req.Secrets = &mirrorpb.Secrets{}
 				req.Secrets.Password, err = command.ReadPassword(passwordFile)
 			}
 			if err == nil && !path.IsAbs(place) {
-				err = addBucket(req, bucket)
+				if err = addBucket(req, bucket); req.Secrets == nil && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), "note: the stored keys of the bucket stay: to store those of the environment, add --password-file")
+				}
 			}
 			if err != nil {
 				return err
@@ -285,7 +286,11 @@ func (g *verbs) checkRejoin(ctx context.Context, masters []string, req *mirrorpb
 // makeFolder makes a folder in one that exists. The first round gives it its owner and mode.
 func (g *verbs) makeFolder(ctx context.Context, at string) (uint64, error) {
 	const mode = 0o755
-	if at = path.Clean(at); !g.fromRoot {
+	if !g.fromRoot {
+		at, err := input.Path(at)
+		if err != nil {
+			return 0, err
+		}
 		if _, err := command.OnMount(ctx, g.Env, path.Dir(at), func() (bool, error) {
 			if err := os.Mkdir(at, mode); err != nil {
 				return false, err
@@ -296,7 +301,8 @@ func (g *verbs) makeFolder(ctx context.Context, at string) (uint64, error) {
 		}
 		return g.folder(ctx, at)
 	}
-	parent, err := g.folder(ctx, path.Dir(path.Join("/", at)))
+	at = path.Join("/", at)
+	parent, err := g.folder(ctx, path.Dir(at))
 	addrs, addrsErr := g.Addresses(ctx, "")
 	if err = cmp.Or(err, addrsErr); err != nil {
 		return 0, err

@@ -66,7 +66,7 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
 	if req.Snapshot != 0 || len(c.State.Settings) == 0 {
-		fmt.Fprintln(hints, "The permissions are those of then, so repeat later restrictions. Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', and their lifecycle rules are disabled.")
+		fmt.Fprintln(hints, "The permissions are those of then, so repeat later restrictions. Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', their policies and ACLs let nobody in, and their lifecycle rules are disabled.")
 	}
 	if c.State.Note != "" {
 		return errors.New(c.State.Note)
@@ -109,7 +109,8 @@ now on. When the command has returned, 'dfs mirror promote' at the target loses 
 			list[i], err = g.control(cmd.Context(), &mirrorpb.ControlRequest{Copy: list[i].Id, Verb: mirrorpb.ControlRequest_DEMOTE})
 		}
 		for i := 0; err == nil && !g.noWait && i < len(list); i++ {
-			fmt.Fprintf(cmd.ErrOrStderr(), "The folder is read-only. Waiting for the last round of the mirror on %s; 'dfs mirror list' there shows it.\n", cli.Printable(list[i].Plan.Place))
+			fmt.Fprintf(cmd.ErrOrStderr(), "The folder is read-only. Waiting for the last round of the mirror on %s; 'dfs mirror list' there shows it.\n"+
+				"No round comes if that is paused or promoted. Then press Ctrl-C: the folder stays read-only.\n", cli.Printable(list[i].Plan.Place))
 			list[i], err = g.await(cmd, list[i], func(c *mirrorpb.Copy) bool {
 				return c.Fence != mirrorpb.Copy_CLOSED || c.State.Base.GetNumber() > c.FencedAfter
 			})

@@ -170,7 +170,7 @@ func (p *deltaPrinter) end() (err error) {
 		err = command.EmitYAML(p.out, p.view)
 	}
 	if err = cmp.Or(err, p.out.Flush()); err == nil && p.unknown > 0 {
-		err = fmt.Errorf("the list lacks what is in %s: you may not look there, or a snapshot has left it out", command.Count(p.unknown, "unknown name"))
+		err = fmt.Errorf("the list lacks what is in %s: you may not look there, its path is too long, or a snapshot has left it out", command.Count(p.unknown, "unknown name"))
 	}
 	return err
 }

@@ -83,7 +83,9 @@ func (g *verbs) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*a
 	scheme, rest, _ := strings.Cut(text, "://")
 	if !strings.EqualFold(scheme, "s3") || scheme == text {
 		target, err := g.Place(cmd.Context(), text, fromRoot)
-		if err == nil {
+		if to := finalSymlink(text, fromRoot); to != "" && err == nil {
+			return nil, cli.Refusedf("nothing was purged: %s is a symlink, and its data would stay: purge %s. For the link itself, remove it first or use --root", cli.Printable(text), cli.Printable(to))
+		} else if err == nil {
 			noteSymlink(cmd.ErrOrStderr(), text, fromRoot)
 		}
 		return target, err

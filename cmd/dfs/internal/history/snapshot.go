@@ -96,7 +96,7 @@ From then on, mv into or out of the folder copies the data.`,
 			if err != nil {
 				return err
 			}
-			knownAs, _ := filepath.Abs(where.path) // without it, the leader searches
+			knownAs, _ := input.Path(where.path) // without it, the leader searches
 			s, err := g.createSnapshot(cmd.Context(), &adminpb.CreateSnapshotRequest{Name: strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00")}, folder, knownAs)
 			if err != nil {
 				return err
@@ -178,10 +178,11 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 	if err != nil {
 		return nil, cli.Usagef("%s is no snapshot of 'dfs snapshot list', and no time: %w", when, err)
 	}
-	if since && t.Sub(begin) > time.Hour && len(list) > 0 && !timeOf(list[0]).After(t) {
-		if t = begin; timeOf(list[0]).After(t) {
+	if since && t.Sub(begin) > time.Hour && len(list) > 0 {
+		if first := timeOf(list[0]); first.After(begin) && !first.After(t) {
 			return list[0], nil
 		}
+		t = begin
 	}
 	for i, s := range slices.Backward(list[:retention.At(list, timeOf, t)+1]) {
 		// A restore that is repeated within the named minute or day must not bring back what its first run replaced.

@@ -11,6 +11,7 @@ import (
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/input"
 	"dfs/proto/adminpb"
 )
 
@@ -19,7 +20,7 @@ func symlinksOn(path string) (links []string) {
 	if command.LeadsInto(path) {
 		path += "/x"
 	}
-	path, err := filepath.Abs(path)
+	path, err := input.Path(path)
 	if err != nil { // the command reports that
 		return nil
 	}
@@ -40,10 +41,26 @@ func symlinksOn(path string) (links []string) {
 	return links
 }
 
-// noteSymlink says where symlinks lead a path, and returns them.
+// finalSymlink returns the target of a path that names a symlink itself, as the user would have to type it. Else it is empty.
+func finalSymlink(path string, fromRoot bool) string {
+	if fromRoot {
+		return ""
+	}
+	target, _ := os.Readlink(path) // any error means that it is none
+	if target == "" || filepath.IsAbs(target) {
+		return target
+	}
+	folder, _ := filepath.Split(path)
+	return folder + target // filepath.Join would cut ".." off as text
+}
+
+// noteSymlink says where symlinks lead a path, and returns those on the way.
 func noteSymlink(w io.Writer, path string, fromRoot bool) (links []string) {
 	if !fromRoot {
 		links = symlinksOn(path)
+	}
+	if target := finalSymlink(path, fromRoot); target != "" {
+		fmt.Fprintf(w, "note: %s is a symlink today, so this is about the link alone: name %s for its data\n", cli.Printable(path), cli.Printable(target))
 	}
 	for _, link := range links {
 		target, _ := os.Readlink(link) // without it, the note says less

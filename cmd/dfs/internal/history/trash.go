@@ -112,7 +112,7 @@ func (gaps *trashGaps) eachFolder(ctx context.Context, paths fs.FS, top string, 
 // existingFolder returns a folder on a mount without symlinks.
 func (g *verbs) existingFolder(ctx context.Context, args []string) (string, error) {
 	path := append(args, ".")[0]
-	folder, rest, err := g.Deepest(ctx, filepath.Join(path, "x"))
+	folder, rest, err := g.Deepest(ctx, cmp.Or(path, ".")+"/x")
 	if errors.Is(err, command.ErrNotMounted) { // the error must name the user's path
 		err = &os.PathError{Op: "resolve", Path: path, Err: command.ErrNotMounted}
 	} else if err == nil && rest == "" {
@@ -215,6 +215,9 @@ func newTrashList(g *verbs) *cobra.Command {
 					fmt.Fprintf(w, "the trash is empty; it keeps removed files for %s\n", command.SpanText(time.Duration(v.Keep)*time.Second))
 				default:
 					fmt.Fprintln(w, "this folder has no trash: an admin can set one with 'dfs trash set'")
+				}
+				if len(t.Rows) == 0 && !deep {
+					fmt.Fprintln(cmd.ErrOrStderr(), "note: -r also lists the trash of the folders below")
 				}
 			})
 		},

@@ -180,8 +180,11 @@ func (u *untrashing) say(cmd *cobra.Command) {
 	if u.earlier {
 		fmt.Fprintln(hints, "Other removals have taken earlier folders of this path, which stay in the trash. --since TIME or --all takes those too.")
 	}
-	if len(u.skipped) > 0 {
-		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(slices.Collect(maps.Keys(u.skipped))).Error()))
+	if skipped := slices.AppendSeq(u.ofTheRemoval(u.journals), maps.Keys(u.skipped)); len(skipped) > 0 {
+		fmt.Fprintf(hints, "These look like journals or locks, so only their own paths or --all bring them back: %s\n", cli.Printable(namesOf(skipped).Error()))
+	}
+	if replaced := u.ofTheRemoval(u.replaced); len(replaced) > 0 {
+		fmt.Fprintf(hints, "These were replaced, and stay as they are today: %s. Their earlier versions are in %s of their folders.\n", cli.Printable(namesOf(replaced).Error()), dfs.TrashLongName)
 	}
 	var earlier, merged []string
 	for _, e := range u.back {

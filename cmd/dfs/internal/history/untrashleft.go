@@ -185,3 +185,14 @@ func (gaps *trashGaps) sayClosed(w io.Writer) {
 		fmt.Fprintf(w, "note: trash that you may not see stays as it is, in %s\n", cli.Printable(namesOf(gaps.closed).Error()))
 	}
 }
+
+// ofTheRemoval returns the paths of the entries that went while the removal ran. Without one, or with several, all count.
+func (u *untrashing) ofTheRemoval(list []*removed) (paths []string) {
+	last := u.last()
+	for _, e := range list {
+		if !e.at.Before(u.since) && (last == nil || u.together(e, last) || u.together(e, u.removal[0]) || e.at.After(last.at) && e.at.Before(u.removal[0].at)) {
+			paths = append(paths, e.path)
+		}
+	}
+	return paths
+}

@@ -50,6 +50,8 @@ type untrashing struct {
 
 	stay             []string              // missing names that were not asked for, without those below them
 	earlier          bool                  // other removals have folders with the path of the named one, or above it
+	replaced         []*removed            // by a rename, whose file is still there
+	journals         []*removed            // of a target that is missing
 	skipped          map[string]bool       // paths of temporary files
 	left             map[obstacle][]string // what was asked for, and cannot come back
 	gaps             trashGaps
@@ -141,6 +143,8 @@ func (u *untrashing) load(ctx context.Context, folder string, in *removed) error
 			list = append(list, e)
 		} else if object.IsEscaped(e.name) && e.twin() == u.target && (u.aside == nil || byAge(e, u.aside) < 0) {
 			u.aside = e
+		} else if e.isJournalOf(next) && journalName.ReplaceAllString(e.path, "") == u.target {
+			u.journals = append(u.journals, e)
 		}
 		return nil
 	})
@@ -255,7 +259,13 @@ func (u *untrashing) choose(ctx context.Context) error {
 		if u.named != nil && !e.asked && e.isDir() && (e.path == u.target || u.named.isDir() && u.next(e.path) != "") {
 			u.earlier = true
 		}
-		if u.next(e.path) != "" || !u.isLoss(e) {
+		if u.next(e.path) != "" {
+			continue
+		}
+		if !u.isLoss(e) {
+			if e.asked && e.Replaced && u.today(e.path).Mode != 0 {
+				u.replaced = append(u.replaced, e)
+			}
 			continue
 		}
 		hopeless := e.name == "" || e.temporary || e.Replaced || !e.isDir() && u.today(e.path).Mode != 0

@@ -79,7 +79,6 @@ with 1.
 	f.StringVar(&o.job.ID, "id", "", "take the backup with this id, as 'restic snapshots' shows it")
 	f.StringVar(&of, "of", "", "the folder that was backed up, if the repository has several; HOST:FOLDER for several clusters")
 	f.BoolVar(&o.job.Settings, "settings", false, "set the old policies, quotas, schedules and buckets also if TARGET is not empty")
-	f.BoolVar(&o.job.NewReaders, "allow-new-readers", false, "restore even if that gives files to somebody who cannot reach them today")
 	f.StringVar(&only, "only", "", "restore only this folder of the backup, without quotas, schedules and buckets")
 	return cmd
 }
@@ -103,6 +102,7 @@ func (o *options) register(cmd *cobra.Command) *cobra.Command {
 	f.BoolVar(&o.job.DryRun, "dry-run", false, "only list what would change")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
 	f.BoolVar(&o.job.Checksum, "checksum", false, "compare the bytes of all files, also of those that an earlier run has copied")
+	f.BoolVar(&o.job.NewReaders, "allow-new-readers", false, "copy even if that gives files to somebody who cannot reach them today")
 	f.StringVar(&o.rate, "rate", "none", "read at most so many bytes a second, such as 50MiB")
 	f.StringArrayVar(&o.exclude, "exclude", nil, "leave out names such as '*.tmp', or a path from the top such as /cache; may be repeated")
 	f.StringVar(&o.manifest, "manifest", "", "a local folder that notes which files are copied (default ~/.cache/dfs/manifest)")
@@ -135,7 +135,7 @@ func (o *options) read(source, target string) error {
 	case strings.Contains(source, "://") || strings.HasPrefix(source, "s3:"):
 		err = cli.Usagef("want a folder of this machine, or s3://BUCKET/PREFIX with --endpoint")
 	default:
-		source, err = filepath.Abs(source)
+		source, err = input.Path(source)
 	}
 	o.job.Source, o.job.Rate, o.job.Manifest, o.job.Timeout = []byte(source), *rate, []byte(o.manifest), o.Timeout
 	return err
@@ -144,7 +144,7 @@ func (o *options) read(source, target string) error {
 // refuseFullPaths fails for a pattern that names a file by its path on this machine. It would match nothing, and protect nothing from --delete.
 func refuseFullPaths(patterns [][]byte, top string) error {
 	exists := func(name string) bool { _, err := os.Lstat(name); return err == nil }
-	top, err := filepath.Abs(top)
+	top, err := input.Path(top)
 	for _, p := range patterns {
 		if below, is := strings.CutPrefix(string(p), top+"/"); is && err == nil && exists(string(p)) && !exists(top+string(p)) {
 			return cli.Usagef("cannot exclude %q: a path begins at the top of the copy, so write %q", p, "/"+below)

@@ -1,4 +1,4 @@
-package rewrite
+package repair
 
 import (
 	"context"
@@ -14,22 +14,24 @@ import (
 
 // Bounds of that search.
 const (
-	usersMax  = 512 << 10 // extents that it keeps: 100 MiB of memory
+	UsersMax  = 512 << 10 // extents that it keeps: 100 MiB of memory
 	usersStep = 1 << 14   // rows before a pause of the same length
 )
 
-// record names a record of a chunk.
-type record struct {
-	chunk dfs.ChunkID
-	at    uint32
+// Record names a record of a chunk.
+type Record struct {
+	Chunk dfs.ChunkID
+	At    uint32
 }
 
-func recordOf(e dfs.Extent) record { return record{e.Chunk, e.Record} }
+// RecordOf returns the record of an extent.
+func RecordOf(e dfs.Extent) Record { return Record{e.Chunk, e.Record} }
 
-// sharedChunks remembers which chunks of one view may have bytes with several users.
-type sharedChunks map[dfs.ChunkID]bool
+// SharedChunks remembers which chunks of one view may have bytes with several users.
+type SharedChunks map[dfs.ChunkID]bool
 
-func (known sharedChunks) has(v meta.View, id dfs.ChunkID) (bool, error) {
+// Has reports that for one chunk.
+func (known SharedChunks) Has(v meta.View, id dfs.ChunkID) (bool, error) {
 	if shared, is := known[id]; is {
 		return shared, nil
 	}
@@ -38,19 +40,19 @@ func (known sharedChunks) has(v meta.View, id dfs.ChunkID) (bool, error) {
 	return c.Shared, err
 }
 
-// usersOf finds the present and old rows with bytes in some records. Each record has a rank below ranks. If there are too
+// UsersOf finds, among those that each lists, the rows with bytes in some records. Each record has a rank below ranks. If there are too
 // many rows, the result has only those of the ranks below done, which is 1 at least. A series may bring other records along.
-func usersOf(ctx context.Context, v meta.View, ranks int, rankOf func(record) (int, bool)) (rows []meta.ExtentRow, done int, err error) {
+func UsersOf(ctx context.Context, each func(func(meta.ExtentRow) error) error, ranks int, rankOf func(Record) (int, bool)) (rows []meta.ExtentRow, done int, err error) {
 	found, weights := make([][]meta.ExtentRow, ranks), make([]int, ranks)
 	read, kept, began := 0, 0, time.Now()
-	err = v.EachExtentRow(func(r meta.ExtentRow) error {
+	err = each(func(r meta.ExtentRow) error {
 		if read++; read%usersStep == 0 {
 			wait.For(ctx, time.Since(began))
 			began = time.Now()
 		}
 		first, weight := len(found), 0
 		for e := range meta.Records(r.Extent) {
-			if rank, wanted := rankOf(recordOf(e)); wanted {
+			if rank, wanted := rankOf(RecordOf(e)); wanted {
 				first = min(first, rank)
 			}
 			weight++
@@ -58,7 +60,7 @@ func usersOf(ctx context.Context, v meta.View, ranks int, rankOf func(record) (i
 		if first < len(found) {
 			found[first], weights[first], kept = append(found[first], r), weights[first]+weight, kept+weight
 		}
-		for last := len(found) - 1; kept > usersMax && last > 0; last-- {
+		for last := len(found) - 1; kept > UsersMax && last > 0; last-- {
 			found[last] = nil
 			found, kept = found[:last], kept-weights[last]
 		}

@@ -1,7 +1,8 @@
-package meta
+package replica
 
 import (
 	"dfs"
+	"dfs/meta"
 	"dfs/meta/row"
 )
 
@@ -12,14 +13,14 @@ type Changes struct {
 	Map    bool          // the epoch has changed
 }
 
-// Watch returns a Table that notes in c what is written to t.
-func (c *Changes) Watch(t Table) Table { return watched{t, c} }
+// Watch returns a table that notes in c what is written to t.
+func (c *Changes) Watch(t meta.Table) meta.Table { return watched{t, c} }
 
 // Empty reports whether nothing has changed.
 func (c *Changes) Empty() bool { return len(c.Chunks) == 0 && len(c.Groups) == 0 && !c.Map }
 
 type watched struct {
-	Table
+	meta.Table
 	c *Changes
 }
 

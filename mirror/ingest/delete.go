@@ -1,0 +1,87 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/internal/transfer"
+	"dfs/mirror/folder"
+	"dfs/mirror/tree"
+	"dfs/object"
+)
+
+// Only a checked file of the same name replaces a file. Each other way in which the target loses data is a deletion, also a
+// change of a name's type or folder: it needs Delete, comes last, and happens only if each file was copied and can get its name.
+
+// mayReplace returns why an entry must leave what has its name in the target.
+func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
+	switch old := &e.old; {
+	case old.Flags&access.Protections != 0 && e.Protections == 0: // else the flag may be from an earlier job
+		return errProtected
+	case e.in == nil: // see takeTop
+	case e.Kind == tree.Enter && old.IsDir() && old.Size > 0 && j.kinship(e, old) == unmounted:
+		return errors.New("a file system was mounted there in an earlier run: mount it, exclude it, or remove its copy yourself")
+	case e.recreated && hasSettings(old):
+		return errors.New("the source has another folder here by now, and the old one is a subvolume or has a policy: move it away, or add --allow-new-readers")
+	case e.recreated:
+		return j.mayEmpty(ctx, from, e.path(), old, true)
+	case old.Type() == e.Type() || !folder.HoldsData(old):
+		return j.mayFill(ctx, e, old)
+	case old.IsFile() && j.fromBucket() && j.DryRun: // see stepAside
+	case !j.Delete && old.IsDir():
+		return errors.New("a folder has this name in the target: --delete replaces it")
+	case !j.Delete:
+		return errors.New("a file has this name in the target: --delete replaces it")
+	case e.Type() == dfs.TypeLink && j.backup == "" && j.leadsIntoTarget(ctx, path.Join(string(j.Source), e.path())):
+		return errors.New("it is a symlink into the target, and would replace the files there")
+	default:
+		return j.mayEmpty(ctx, from, e.path(), old, false)
+	}
+	return nil
+}
+
+func hasSettings(a *dfs.Attr) bool {
+	return a.IsDir() && (a.Area == a.Ino || a.Flags&dfs.FlagOwnPolicy != 0)
+}
+
+// mayEmpty fails if anything below a name of the target has to stay.
+func (j *job) mayEmpty(ctx context.Context, from origin, dir string, a *dfs.Attr, settingsStay bool) error {
+	if !a.IsDir() {
+		return nil
+	}
+	return folder.Each(ctx, j.fs, a.Ino, func(e *dfs.Entry) error {
+		at := path.Join(dir, e.Name)
+		if j.exempts(ctx, from, at) || e.Attr.Flags&access.Protections != 0 || settingsStay && hasSettings(&e.Attr) {
+			return fmt.Errorf("a folder has this name in the target, and %q has to stay", at)
+		}
+		return j.mayEmpty(ctx, from, at, &e.Attr, settingsStay)
+	})
+}
+
+func (j *job) exempts(ctx context.Context, from origin, at string) bool {
+	return j.excludes(at) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
+}
+
+// keeps decides about a name that only the target has.
+func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
+	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
+	stays := !j.Delete || j.unsure.Load() || j.exempts(ctx, from, at)
+	if !stays && a.Flags&access.Protections != 0 {
+		j.lose(at, fmt.Errorf("not removed: %w", errProtected))
+		stays = true
+	}
+	if stays {
+		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
+		j.going, j.mixed = nil, true
+		return true
+	}
+	j.going = append(j.going, at)
+	j.advance(func(p *transfer.Progress) { p.Removed++ })
+	return false
+}

@@ -1,0 +1,120 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/cli"
+	"dfs/internal/exclude"
+	"dfs/mirror/restic"
+	"dfs/mirror/store"
+	"dfs/mirror/tree"
+)
+
+func replacesARecreatedFolder(r *rig) {
+	r.sh("mkdir -p d/in same/in empty; echo old | tee d/in/f d/gone same/f")
+	r.run()
+	held := map[string]dfs.Ino{}
+	for _, name := range []string{"d", "d/in", "empty", "same"} {
+		held[name] = r.stat(name).Ino
+	}
+	r.sh("rm -r d empty; mkdir -p d/in empty; echo new >d/in/f; ln same/f d/link; chmod 700 same")
+	r.run()
+	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("/d/gone")}
+	r.run("d")
+	r.spec.Exclude = nil
+	r.is(r.tryWith(rot), nil)
+	r.is([]any{r.names(""), r.read("d/gone")}, "[[d empty same] old\n]")
+	r.run()
+	r.is([]any{r.names(""), r.names("d"), r.read("d/in/f"), r.stat("d/link").Nlink}, "[[d empty same] [in link] new\n 2]")
+	for name, ino := range held {
+		r.is([]any{name, r.stat(name).Ino == ino}, []any{name, name == "same"})
+	}
+	r.spec.DryRun = true
+	r.run()
+	r.is(r.planned, "[]")
+}
+
+func fillsNoFolderThatWasOpen(r *rig) {
+	for _, name := range []string{"ann/mail", "prepared"} {
+		must(r.fs.MkdirAll(r.Context(), root, r.at(name), 0o755))
+	}
+	r.sh("mkdir -p ann/mail prepared; touch ann/mail/m prepared/f; chmod 700 ann prepared")
+	for range 2 {
+		r.run("ann")
+		r.is([]any{r.names("ann/mail"), r.names("prepared")}, "[[] [f]]")
+	}
+	top := r.spec
+	top.Source, top.Path = []byte(r.dir+"/ann"), []byte(r.at("ann"))
+	r.is(cli.Code(Import(r.Context(), r.fs, top, r.listen())), cli.ExitRefused)
+
+	r.sh("chmod 750 ann")
+	top.Path = []byte(r.at("planted"))
+	must(r.fs.Mkdir(r.Context(), dfs.Cred{UID: 7, Checked: true}, r.stat("").Ino, "planted", 0o700))
+	r.is(cli.Code(Import(r.Context(), r.fs, top, r.listen())), cli.ExitRefused)
+
+	r.sh("rm -r ann prepared")
+	r.is(cli.Code(r.backUpFolder("ann")()), cli.ExitRefused)
+}
+
+func standsInForAPrivateParent(r *rig) {
+	r.sh("touch f; chmod 755 .; chmod 700 ..")
+	for range 2 {
+		r.run()
+		r.is(r.stat("").Mode&0o777, 0o700)
+	}
+	for _, set := range []client.SetAttr{{UID: new(uint32(7))}, {UID: new(uint32), Mode: new(uint32(0o755))}} {
+		must(r.fs.SetAttr(r.Context(), root, r.stat("").Ino, set))
+		r.is(cli.Code(r.try()), cli.ExitRefused)
+	}
+	r.spec.NewReaders = true
+	r.run()
+	r.is(r.stat("").Mode&0o777, 0o755)
+}
+
+func sparesWhatTheBackupNeverHad(r *rig) {
+	mkdir := func(name string) tree.Inode {
+		a := must(r.fs.MkdirAll(r.Context(), root, r.at(name), 0o755))
+		return tree.Inode{ID: uint64(a.Ino), Mode: a.Mode}
+	}
+	top, saved, _ := mkdir(""), mkdir("was-saved"), mkdir("was-raw")
+	repo := must(restic.Init(r.Context(), must(store.Open(store.Location{URL: r.dir})), "pw"))
+	_, _, err := repo.Backup(r.Context(), func(ctx context.Context, sink tree.Sink) error {
+		return errors.Join(sink(ctx, &tree.Record{Kind: tree.Enter, Inode: top}), sink(ctx, &tree.Record{Kind: tree.Enter, Name: "saved", Inode: saved}),
+			sink(ctx, &tree.Record{Kind: tree.Leave}), sink(ctx, &tree.Record{Kind: tree.Leave}))
+	}, restic.Options{
+		Time: r.stat("was-raw").Btime.Time().Add(time.Nanosecond), Host: restic.HostOf(uint64(r.fs.ClusterMap().Cluster)), Tags: exclude.Tags([][]byte{[]byte("/raw")}),
+	})
+	r.is(err, nil)
+	mkdir("raw")
+	mkdir("newer")
+	r.spec.Password, r.spec.Delete, r.spec.NewReaders = []byte("pw"), true, true
+	must(Restore(r.Context(), r.fs, r.spec, nil, r.listen()))
+	r.is(r.names(""), "[raw saved was-raw]")
+}
+
+func sparesTheCopyOfALostMount(r *rig) {
+	r.sh("mkdir disk; touch disk/f")
+	r.run()
+	j := must(newJob(r.Context(), r.fs, r.spec, r.listen()))
+	must(openLocal(r.Context(), j))
+	j.noteCopy(&entry{mounted: true, identity: "its top"}, new(r.stat("disk")))
+	r.is(j.manifest.close(), nil)
+	r.sh("rm disk/f")
+	r.run("disk")
+	r.spec.Delete = true
+	r.run("disk")
+	r.is(r.names("disk"), "[f]")
+}
+
+func reusesNoFileThatWasOpen(r *rig) {
+	r.sh("touch closed opened; chmod 644 closed opened")
+	r.run()
+	closed, opened := r.stat("closed").Ino, r.stat("opened").Ino
+	r.sh("rm closed; touch closed; chmod 600 closed; chmod 775 opened")
+	r.run()
+	r.is([]bool{r.stat("closed").Ino == closed, r.stat("opened").Ino == opened}, "[false true]")
+}

@@ -1,0 +1,70 @@
+package restic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// A Repo has the key and the index in memory, and could go on writing backups that nothing else can read. This file checks that
+// the store still has what a restore needs.
+
+// opener is the key file that a password opens.
+type opener struct {
+	file     ID
+	password string
+}
+
+// lost does not match ErrDamaged, since restic cannot repair it.
+func (r *Repo) lost(name string) error {
+	return fmt.Errorf("%s has lost the content of %s, without which nothing can be restored: bring it back, or use a new repository", r.store, name)
+}
+
+func (r *Repo) checkKey(ctx context.Context) error {
+	o := r.opener.Load()
+	_, err := r.get(ctx, keysDir, o.file)
+	if err != nil { // restic may have replaced it
+		_, err = r.findKey(ctx, o.password)
+	}
+	return err
+}
+
+// Survey fails with ErrDamaged if a pack or an index file is missing or too short. It reads none, and returns how many there are.
+func (r *Repo) Survey(ctx context.Context) (files int, _ error) {
+	x, err := r.currentIndex(ctx)
+	if err != nil {
+		return 0, err
+	}
+	packs, indexes := map[string]int64{}, map[string]int64{}
+	x.mu.RLock()
+	for _, p := range x.packs {
+		packs[packName(p.id)] = p.end + p.header
+	}
+	for id := range x.files {
+		size, _ := r.indexBytes.Load(id)
+		indexes[id.in(indexDir)], _ = size.(int64)
+	}
+	x.mu.RUnlock()
+	if err = r.checkSizes(ctx, indexDir, indexes); err == nil {
+		err = r.checkSizes(ctx, dataDir, packs)
+	}
+	if errors.Is(err, ErrDamaged) {
+		if now, _ := r.currentIndex(ctx); now != x { // a prune removes index files before their packs
+			err = fmt.Errorf("%s: %w: its index is changing", r.store, ErrLocked)
+		}
+	}
+	return len(packs) + len(indexes), err
+}
+
+func (r *Repo) checkSizes(ctx context.Context, dir string, least map[string]int64) error {
+	names := slices.Sorted(maps.Keys(least))
+	sizes, err := r.store.Sizes(ctx, dir, names)
+	for i := 0; err == nil && i < len(names); i++ {
+		if sizes[i] < least[names[i]] {
+			err = r.damaged(names[i], errors.New("it is missing or too short"))
+		}
+	}
+	return err
+}

@@ -1,0 +1,45 @@
+package gateway
+
+import (
+	"testing"
+
+	"dfs"
+	"dfs/object"
+)
+
+func TestRuleByTagSkipsDataThatWasNeverTagged(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("edited")
+	const tag = "<Tag><Key>t</Key><Value>1</Value></Tag>"
+	must(t, s.tree.WriteFile("box/k", text, 0o644))
+	mount := s.cluster.Client()
+	for name, value := range map[string]string{object.DigestXattr: "3 1.000000000 abc", object.XattrPrefix + tagsXattr: "t=1"} {
+		must(t, mount.SetXattr(t.Context(), dfs.Cred{}, s.attr("box/k").Ino, name, []byte(value), 0))
+	}
+	must(t, s.root.Put("box?lifecycle", rulesOf("<Filter>"+tag+"</Filter>"+afterOneDay)), s.sweepLater())
+	has(t, s.root, "box/k", text)
+	tags := []byte("<Tagging><TagSet>" + tag + "</TagSet></Tagging>")
+	must(t, s.root.Put("box/k?tagging", tags), s.edit("box/k", "x"), s.sweepLater(), errOf(s.root.Get("box/k")))
+	must(t, s.root.Put("box/k?tagging", tags), s.sweepLater())
+	refused(t, errOf(s.root.Get("box/k")), "NoSuchKey")
+}
+
+func TestMarkersAreNoVersionsToKeep(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/k", []byte("1")), s.root.Put("box/k", []byte("2")))
+	must(t, s.tree.Remove("box/k"), s.root.Put("box/k", []byte("3")))
+	must(t, s.root.Put("box?lifecycle", rulesOf("<NoncurrentVersionExpiration><NewerNoncurrentVersions>1</NewerNoncurrentVersions></NoncurrentVersionExpiration>")), s.sweepLater())
+	s.history("", "3 - 2")
+}
+
+func TestHardLinksExpireTogether(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.WriteFile("box/a", []byte("text"), 0o644))
+	for _, name := range []string{"b", "c"} {
+		must(t, errOf(s.cluster.Client().Link(t.Context(), dfs.Cred{}, s.attr("box/a").Ino, s.attr("box").Ino, name)))
+	}
+	must(t, s.root.Put("box?lifecycle", rulesOf(afterOneDay)), s.sweepLater())
+	shows(t, s.root, "box", "Key", "")
+}
