@@ -218,7 +218,7 @@ func (k *Key) Push(w Writer, o *row.OldVersion, now dfs.Time) error {
 	}
 	taken, findErr := k.Find(o.ID)
 	if o.ID == 0 || taken != nil {
-		o.ID = object.NewVersionID(now, 0, o.Number)
+		o.ID = object.NewVersionID(now, uint64(cmp.Or(o.Ino, o.Marker)), o.Number) // time and number alone can come again
 	}
 	return cmp.Or(err, findErr, k.Put(w, o))
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -110,11 +111,28 @@ func checkObjectHistories(t *testing.T, model porcupine.Model, callers func(g, o
 					}
 				})
 				if t.Logf("%d calls", len(history)); len(history) < 50 || !porcupine.CheckOperations(model, history) {
-					t.Errorf("no order explains %+v", history)
+					t.Errorf("no order explains these calls:\n%s", aroundFirstUnexplained(model, history))
 				}
 			})
 		})
 	}
+}
+
+// aroundFirstUnexplained prints the calls near the end of the longest order. A whole history is too long to read.
+func aroundFirstUnexplained(model porcupine.Model, history []porcupine.Operation) string {
+	_, info := porcupine.CheckOperationsVerbose(model, history, 0)
+	var reached int64
+	for _, op := range slices.Concat(slices.Concat(info.PartialLinearizationsOperations()...)...) {
+		reached = max(reached, op.Call)
+	}
+	var lines []string
+	for _, op := range history {
+		if op.Call < reached+16 && op.Return > reached-32 {
+			lines = append(lines, fmt.Sprintf("%5d to %d, caller %d: %+v", op.Call, op.Return, op.ClientId, op.Input))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
 }
 
 func recordObjectCalls(seed uint64, callers []objectCaller, faults func()) []porcupine.Operation {

@@ -197,3 +197,19 @@ func TestS3ShowsNoTemporaryNameOfAnImport(t *testing.T) {
 		g.has(alike, "x")
 	})
 }
+
+// Else a repeated DELETE of the first marker would bring back an object that somebody has deleted since.
+func TestMarkersOfOneMomentHaveTheirOwnIDs(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		seen := map[object.VersionID]bool{}
+		for range 10 {
+			ids, errs := g.RemoveVersions(t.Context(), objects.Removal{Key: "k"})
+			if c.ok(errs[0]); seen[ids[0]] {
+				t.Fatalf("a second marker has the id %v", ids[0])
+			}
+			seen[ids[0]] = true
+			c.ok(g.Remove(t.Context(), objects.Removal{Key: "k", Version: ids[0] &^ object.MarkerBit})[0])
+		}
+	})
+}
