@@ -30,7 +30,7 @@
 //   - locks, quota, kernel: what must end with a lease
 //   - predict: heuristics, which only advise; ahead: the requests that follow the advice
 //   - estate: what the last process of a mount has left in the journal
-//   - snapshot, trash, atime, move, loss: small duties with their own state
+//   - snapshot, trash, atime, move, loss, walk: small duties with their own state
 //
 // # Locks
 //

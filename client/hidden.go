@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/queue"
+	"dfs/client/internal/walk"
 	"dfs/internal/input"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
@@ -125,10 +126,10 @@ func (fs *FS) InSnapshot(ctx context.Context, when, path string) (dfs.Attr, erro
 		err = dfs.ENOENT
 	}
 	if err != nil {
-		return dfs.Attr{}, pathError("find snapshot", when, err)
+		return dfs.Attr{}, walk.Error("find snapshot", when, err)
 	}
-	w := walker{fs: fs, root: top}
-	return w.walk(ctx, rest, true)
+	w := walk.Walker{FS: fs, Root: top}
+	return w.Walk(ctx, rest, true)
 }
 
 // timeName is the form in which the leader takes a time for the name of a snapshot.

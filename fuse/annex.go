@@ -9,11 +9,12 @@ import (
 
 	"dfs/client/journal"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/nameslog"
 )
 
 // Behind the log of names, the same file has further memory. So a supervisor of an older version keeps that too. The file is sparse.
 const (
-	inboxAt   = namesBytes
+	inboxAt   = nameslog.Bytes
 	placesAt  = journalAt - placesBytes
 	journalAt = 2 << 30
 
@@ -24,7 +25,7 @@ const (
 func (t *TakeoverState) annex(at int64, bytes int) ([]byte, error) {
 	f := t.file
 	if t.names != nil {
-		f = t.names.file
+		f = t.names.File
 	} else {
 		at += ownAnnexAt
 	}
@@ -70,7 +71,7 @@ func (t *TakeoverState) Close() {
 		_ = unix.Munmap(mem)
 	}
 	if t.names != nil {
-		_ = unix.Munmap(t.names.mem)
+		_ = unix.Munmap(t.names.Mem)
 	}
 }
 

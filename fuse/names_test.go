@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/fuse/internal/nameslog"
 	"dfs/internal/takers"
 )
 
@@ -21,12 +22,12 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	open := func() *namesLog { // as the next process does
+	open := func() *nameslog.Log { // as the next process does
 		var l TakeoverState
 		if err := l.KeepNames(f); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = syscall.Munmap(l.names.mem) })
+		t.Cleanup(func() { _ = syscall.Munmap(l.names.Mem) })
 		return l.names
 	}
 	log := open()
@@ -35,7 +36,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	var added []int64 // when, by the number in the name
 	for ; now < int64(10*life); now += int64(life) / 20_000 {
 		name := fmt.Sprintf("%d-%s", n, strings.Repeat("x", n%200))
-		if log.add(now, life, dfs.Ino(n%7), name) {
+		if log.Add(now, life, dfs.Ino(n%7), name) {
 			added = append(added, now)
 			n++
 		}
@@ -45,7 +46,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	}
 	now = added[n-1]
 	got := 0
-	for folder, names := range open().all(now) {
+	for folder, names := range open().All(now) {
 		for _, name := range names {
 			var i, xs int
 			number, rest, _ := strings.Cut(name, "-")
@@ -67,7 +68,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	if got != want || want == 0 {
 		t.Errorf("the next process finds %d names, want the %d that the kernel may have", got, want)
 	}
-	if left := open().all(now + int64(life+takers.Late)); len(left) != 0 {
+	if left := open().All(now + int64(life+takers.Late)); len(left) != 0 {
 		t.Errorf("names that the kernel has forgotten are listed: %v", slices.Collect(maps.Keys(left)))
 	}
 }

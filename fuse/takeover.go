@@ -231,7 +231,7 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 	if fs.state.word(headNames).Swap(0) == namesNone {
 		names = map[dfs.Ino][]string{}
 	} else if fs.state.names != nil {
-		names = fs.state.names.all(fs.client.Clock())
+		names = fs.state.names.All(fs.client.Clock())
 	}
 	journaled := dfs.SessionID(fs.state.journal.Get(journal.Session))
 	for _, id := range fs.state.otherSessions(fs.client.Stats().Session) {

@@ -13,6 +13,7 @@ import (
 	"dfs/client"
 	"dfs/client/journal"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/nameslog"
 )
 
 // TakeoverState is memory from which the next process resumes a mount when this one dies. The
@@ -25,7 +26,7 @@ type TakeoverState struct {
 	inbox   []byte           // nil: the kernel needs none
 	places  []byte           // see keptPlace; may be nil
 	journal *journal.Journal // nil: the client has none
-	names   *namesLog        // nil: the next process does not learn which names the kernel has
+	names   *nameslog.Log    // nil: the next process does not learn which names the kernel has
 
 	mu    sync.Mutex
 	free  []int // unused slots of files
