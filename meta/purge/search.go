@@ -1,7 +1,7 @@
 // Package purge finds the files that a purge of a path has to reach. It only reads.
 //
 // One rule decides: a folder that was at or below the path until some moment brings in all that it had until then. Four
-// sources say what a folder had: the present, its trash, snapshots, and the trails of renames. A folder that mv or a
+// sources say what a folder had: the present, its trash, snapshots with their frames, and the trails of renames. A folder that mv or a
 // restore has copied counts as its copy until then.
 package purge
 
@@ -46,6 +46,7 @@ type search struct {
 	v       meta.View
 	below   bool
 	trails  *trails
+	frames  frames
 	uploads *uploadSearch // nil: not wanted
 	stop    func() error
 
@@ -87,6 +88,9 @@ func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, buckets []d
 	s := newSearch(v, stop)
 	s.below, s.uploads = below, newUploadSearch(below)
 	if s.trails, err = readTrails(v, stop); err != nil {
+		return c, err
+	}
+	if s.frames, err = readFrames(v, stop); err != nil {
 		return c, err
 	}
 	s.home = homeOf(v, place)
@@ -248,6 +252,7 @@ func (s *search) read(at visit) error {
 	}
 	for _, name := range names {
 		s.readMoved(at, name, rest)
+		s.readFramed(at, name, rest)
 		err = cmp.Or(err, s.readPresent(at, name, rest))
 		for _, having := range versions {
 			err = cmp.Or(err, s.readSnapshot(at, having[len(having)-1], name, rest))
@@ -305,15 +310,17 @@ func (s *search) readPresent(at visit, name, rest string) error {
 // readSnapshot adds what a folder has in a snapshot. Users take a renamed folder above the target for the same folder, so
 // such a one counts also after it has left.
 func (s *search) readSnapshot(at visit, snapshot uint64, name, rest string) error {
-	return eachName(s.v.At(snapshot), at.folder, name, func(ino dfs.Ino, dir bool) {
-		until := s.until[at]
-		if dir && rest == "" {
-			until = s.seenIn(snapshot, ino, until)
-		} else if !dir {
-			until.Snapshot = snapshot
-		}
-		s.add(ino, dir, rest, until)
-	})
+	return eachName(s.v.At(snapshot), at.folder, name, func(ino dfs.Ino, dir bool) { s.addSeen(at, snapshot, ino, dir, rest) })
+}
+
+func (s *search) addSeen(at visit, snapshot uint64, ino dfs.Ino, dir bool, rest string) {
+	until := s.until[at]
+	if dir && rest == "" {
+		until = s.seenIn(snapshot, ino, until)
+	} else if !dir {
+		until.Snapshot = snapshot
+	}
+	s.add(ino, dir, rest, until)
 }
 
 // versions returns, for each version of an inode, the snapshots up to a number that have it. So the work grows with the

@@ -101,7 +101,9 @@ func TestPurgeReachesTheHistoryOfSubfolders(t *testing.T) {
 		"test ! -e top/new/.dfs-snapshots/own/f -a ! -e left/.dfs-snapshots/own/f -a ! -e .dfs-snapshots/s/entered/f",
 		"dfs snapshot restore top/gone --at own --yes; test ! -e top/gone/f",
 		"test -e top2/.dfs-snapshots/own/f -a -e left/.dfs-snapshots/later/g",
-		"echo >top/h; dfs snapshot create h; mv top/h top/i; echo ok >top/i; dfs purge top/i --yes; test ! -e top/.dfs-snapshots/h/h")
+		"echo >top/h; dfs snapshot create h; mv top/h top/i; echo ok >top/i; dfs purge top/i --yes; test ! -e top/.dfs-snapshots/h/h",
+		"mkdir -p a/b/db; echo secret | tee a/b/db/f a/b/db/g; dfs snapshot create own --path a/b/db; rm -r a/b; mv a z",
+		"dfs purge z/b/db/f --yes; dfs purge -r z --yes | grep 'purged 1 file'; dfs snapshot restore a/b/db --at own --yes; rmdir a/b/db")
 }
 
 func TestRestoreThatLeavesFilesOpensNone(t *testing.T) {
