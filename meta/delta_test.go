@@ -257,6 +257,9 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	expect("ten names", 14, max(400, *deltaFiles/40))
 	h.try(&Rename{Parent: dfs.RootIno, Name: "large", NewParent: small, NewName: "moved"})
 	expect("a move", 7, 150)
+	one, _ := dfs.Copies(1)
+	h.do(&SetPolicy{Ino: small, Layout: one})
+	expect("a policy that a subfolder does not follow", 6, 150)
 }
 
 func TestDeltaCallsTooDeepAFolderUnknown(t *testing.T) {

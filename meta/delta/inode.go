@@ -53,6 +53,11 @@ func differences(from, to meta.View, was, in *row.Inode) (parts uint32, err erro
 	return parts, err
 }
 
+// hasPolicy reports whether the copy of a folder cannot inherit its policy. parent may be nil.
+func hasPolicy(in, parent *row.Inode) bool {
+	return in.IsDir() && (in.Flags&dfs.FlagOwnPolicy != 0 || parent != nil && parent.Layout != in.Layout)
+}
+
 // describe adds the true attributes of an inode, with the rights that a snapshot hides from programs. parent may be nil.
 func (w *walker) describe(c *mirrorpb.Change, in, parent *row.Inode) error {
 	c.Ino, c.Mode, c.Uid, c.Gid, c.Links, c.Rdev = uint64(in.Ino), in.Mode, in.UID, in.GID, in.Nlink, in.Rdev
@@ -62,7 +67,7 @@ func (w *walker) describe(c *mirrorpb.Change, in, parent *row.Inode) error {
 	}
 	// The copy of the top has another parent, so a change to the policy of the source's parent has to be spelt out.
 	changedTop := parent == nil && c.Differs&uint32(mirrorpb.Change_POLICY) != 0
-	if in.IsDir() && (in.Flags&dfs.FlagOwnPolicy != 0 || parent != nil && parent.Layout != in.Layout || changedTop) {
+	if hasPolicy(in, parent) || changedTop {
 		c.Policy = uint32(in.Layout)
 	}
 	if !w.req.Content {

@@ -152,7 +152,7 @@ func (w *walker) entries(f *folder, from uint64) (list []entry, next uint64, err
 			}
 			return err
 		}
-		if f.was != nil && w.guide != nil {
+		if f.was != nil && w.guide != nil && !w.shiftsPolicies(f) {
 			i, _ := slices.BinarySearch(w.guide[ino], from)
 			hashes := w.guide[ino][i:]
 			if len(hashes) > namesAtOnce {
@@ -176,6 +176,12 @@ func (w *walker) entries(f *folder, from uint64) (list []entry, next uint64, err
 	}
 	maps.DeleteFunc(byName, func(_ string, e entry) bool { return e.Hash >= next })
 	return slices.SortedFunc(maps.Values(byName), func(a, b entry) int { return cmp.Or(cmp.Compare(a.Hash, b.Hash), cmp.Compare(a.name, b.name)) }), next, err
+}
+
+// shiftsPolicies reports whether a copy must hear of a folder's unchanged subfolders. It knows their policies only as
+// "that of the parent", which has changed.
+func (w *walker) shiftsPolicies(f *folder) bool {
+	return w.req.Content && f.was != nil && f.was.Layout != f.in.Layout
 }
 
 // inode returns nil for an inode that the caller's view lacks.
@@ -278,6 +284,9 @@ func (w *walker) compare(f *folder, e *entry) (c *mirrorpb.Change, was, in *row.
 	w.Unhinted = w.Unhinted || in.LacksBacklink(e.Backlink)
 	if was, err = w.findOrigin(c, f, e, was, in); was != nil && err == nil {
 		c.Differs, err = differences(w.from, w.to, was, in)
+		if w.shiftsPolicies(f) && hasPolicy(was, f.was) != hasPolicy(in, f.in) {
+			c.Differs |= uint32(mirrorpb.Change_POLICY)
+		}
 	}
 	if c.Replaces = e.was.Ino != 0 && c.Origin != mirrorpb.Change_SAME; c.Origin == mirrorpb.Change_SAME && c.Differs == 0 && !in.IsDir() {
 		c = nil
