@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"path"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/internal/workfolder"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/lease"
@@ -72,11 +72,8 @@ type namePair struct {
 }
 
 // spare is the name of the copy until it is whole. A second restore finds what an interrupted one has left by it.
-func (p *namePair) spare() string {
-	h := fnv.New64a()
-	h.Write([]byte(p.name))
-	return fmt.Sprintf(".dfs-restore-%016x", h.Sum64())
-}
+// The slash keeps it apart from that of an import.
+func (p *namePair) spare(folder dfs.Ino) string { return workfolder.Staged(folder, "/"+p.name) }
 
 // restore is one attempt of a job.
 func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminpb.RestoreReply)) error {
@@ -154,7 +151,7 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 		}
 		parent, page := at.now, []namePair{{name: names[i], old: olds[i+1].Attr}}
 		if !page[0].old.IsDir() {
-			_, err = r.change(&meta.Unlink{Parent: parent.Ino, Name: page[0].spare()})
+			_, err = r.change(&meta.Unlink{Parent: parent.Ino, Name: page[0].spare(parent.Ino)})
 		}
 		if err = cmp.Or(err, r.find(parent.Ino, page)); err == nil {
 			err = r.replace(&parent, page)
@@ -501,7 +498,7 @@ func (r *recovery) copy(dir *dfs.Attr, missing []*namePair) (later []*namePair, 
 		}
 		name := p.name
 		if p.taken {
-			name = p.spare()
+			name = p.spare(dir.Ino)
 		}
 		var op meta.Op = &meta.Recover{From: p.old.Ino.In(r.snapshot.Slot()), Folder: dir.Ino, Name: name}
 		if file := r.links[p.old.Ino]; file != 0 {
@@ -527,7 +524,7 @@ func (r *recovery) copy(dir *dfs.Attr, missing []*namePair) (later []*namePair, 
 			last = append(last, &meta.SetPolicy{Ino: p.now.Ino, Layout: p.layout, KeepTimes: true})
 		}
 		if p.taken {
-			last = append(last, &meta.Rename{Parent: dir.Ino, Name: p.spare(), NewParent: dir.Ino, NewName: p.name})
+			last = append(last, &meta.Rename{Parent: dir.Ino, Name: p.spare(dir.Ino), NewParent: dir.Ino, NewName: p.name})
 		}
 	}
 	if err != nil {

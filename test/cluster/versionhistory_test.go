@@ -195,6 +195,9 @@ func TestS3ShowsNoTemporaryNameOfAnImport(t *testing.T) {
 			g.refuses(err, dfs.EACCES)
 		}
 		g.has(alike, "x")
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		c.ok(errors.Join(tree.Remove(file), tree.Remove(folder+"/f")))
+		g.lists(objects.Query{Limit: 10, Versions: true}, alike)
 	})
 }
 
