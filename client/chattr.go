@@ -5,7 +5,6 @@ import (
 
 	"dfs"
 	"dfs/client/internal/data"
-	"dfs/client/internal/kernel"
 	"dfs/internal/access"
 )
 
@@ -17,9 +16,7 @@ func (fs *FS) Chattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint
 	}
 	if in := fs.find(ino); in != nil { // the leader would refuse earlier writes afterwards
 		defer in.release()
-		if fs.kernel.Present() && in.mapped(false) {
-			fs.kernel.DropPages(&in.pages, data.Everything, kernel.DropMax)
-		}
+		in.collectStores()
 		if err := in.lockWriting(ctx); err != nil {
 			return err
 		}

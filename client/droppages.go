@@ -1,8 +1,10 @@
 package client
 
 import (
+	"context"
 	"time"
 
+	"dfs"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 )
@@ -58,4 +60,29 @@ func (in *inode) mapped(toStore bool) bool {
 	in.fs.files.mu.RLock()
 	defer in.fs.files.mu.RUnlock()
 	return in.storers > 0 || !toStore && in.readers > 0
+}
+
+// collectStores has the kernel write back what programs have stored into mappings of the file.
+func (in *inode) collectStores() {
+	if in.fs.kernel.Present() && in.mapped(false) {
+		in.fs.kernel.DropPages(&in.pages, data.Everything, kernel.DropMax)
+	}
+}
+
+// orderStores comes before a change of a file's permissions. A store that reached the leader after that change would
+// leave the replaced bytes as an old version with the new permissions.
+func (fs *FS) orderStores(ctx context.Context, ino dfs.Ino) error {
+	in := fs.find(ino)
+	if in == nil {
+		return nil
+	}
+	defer in.release()
+	in.mu.Lock()
+	versioned := in.attr.Flags&dfs.FlagVersioned != 0
+	in.mu.Unlock()
+	if !versioned || !in.mapped(true) {
+		return nil
+	}
+	in.collectStores()
+	return in.flushStores(ctx)
 }

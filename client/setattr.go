@@ -37,6 +37,11 @@ func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 	if set.Mode != nil {
 		defer fs.closeToRoot(ino)
 	}
+	if set.owner() && set.Size == nil { // during a truncation the kernel writes no page back
+		if err := fs.orderStores(ctx, ino); err != nil {
+			return dfs.Attr{}, err
+		}
+	}
 	learnOwner(ctx, fs, ino, &set)
 	in := fs.find(ino)
 	if in == nil {

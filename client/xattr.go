@@ -106,6 +106,9 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string, value []byte, flags uint32) error {
 	if name == dfs.XattrAccessACL {
 		defer fs.closeToRoot(ino)
+		if err := fs.orderStores(ctx, ino); err != nil {
+			return err
+		}
 	}
 	if name == dfs.XattrAccessACL && flags&^dfs.XattrKillSetgid == 0 && setPlainACL(ctx, fs, cred, ino, value) {
 		return nil

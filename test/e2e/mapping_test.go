@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"encoding/binary"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -261,5 +263,25 @@ func TestKilledMountWithMappingsComesBack(t *testing.T) {
 		if other.mem[100] != round+1 {
 			t.Fatalf("round %d: %d loaded by mount %d", round, other.mem[100], 1-round%2)
 		}
+	}
+}
+
+func TestChmodAfterAStoreOpensNoOldVersion(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	f := mapOn(t, "box/f", 4096, c.mount(t))[0]
+	must(t, f.Chmod(0o600))
+	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	f.mem[0] = 'x'
+	must(t, f.Chmod(0o644))
+	must(t, f.Sync())
+	h, err := client.Do(io.Discard, http.MethodHead, "box/f", nil)
+	must(t, err)
+	_, err = client.Do(io.Discard, http.MethodDelete, "box/f?versionId="+h.Get("X-Amz-Version-Id"), nil)
+	must(t, err)
+	old, err := os.Stat(f.Name())
+	if must(t, err); old.Mode() != 0o600 {
+		t.Errorf("the old version has the mode %v", old.Mode())
 	}
 }
