@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/fuse/internal/caller"
+	"dfs/internal/access"
 	"dfs/internal/mountinfo"
 	"dfs/internal/procfs"
 )
@@ -66,13 +67,16 @@ func (fs *fileSystem) lister(h *gofuse.InHeader, folder dfs.Ino) dfs.Cred {
 	if folder.InTrash() && h.Uid == caller.NoID {
 		c.UID = fs.user(h).UID
 	}
+	if folder.InTrash() && c.UID == 0 && !caller.ReadsAll(h.Pid) {
+		c = caller.AsCapable(c, h.Pid)
+	}
 	return c
 }
 
 // mayEnter checks whether the caller may enter a guarded folder, and with list also list it.
 func (fs *fileSystem) mayEnter(r *request, h *gofuse.InHeader, folder dfs.Ino, list bool) (err error) {
-	cred := fs.user(h)
-	if cred.UID == 0 || fs.restrict&dfs.SquashRoot == 0 && caller.ReadsAll(h.Pid) {
+	cred := caller.AsCapable(fs.user(h), h.Pid)
+	if access.IsRoot(&cred) || fs.restrict&dfs.SquashRoot == 0 && caller.ReadsAll(h.Pid) {
 		return nil
 	}
 	if list {

@@ -81,5 +81,5 @@ func (fs *fileSystem) asker(header *gofuse.InHeader) dfs.Cred {
 	if cred.Checked || header.Uid == caller.NoID {
 		cred = fs.restrict.Squash(fs.callerOf(header))
 	}
-	return cred
+	return caller.AsCapable(cred, header.Pid)
 }

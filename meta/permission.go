@@ -26,8 +26,8 @@ const (
 )
 
 // root reports whether the caller has Linux's CAP_DAC_OVERRIDE, CAP_FOWNER,
-// CAP_CHOWN and CAP_FSETID: in dfs that is user 0.
-func root(cred *dfs.Cred) bool { return cred.UID == 0 }
+// CAP_CHOWN and CAP_FSETID: in dfs a user has all of them or none.
+func root(cred *dfs.Cred) bool { return access.IsRoot(cred) }
 
 func inGroup(cred *dfs.Cred, gid uint32) bool {
 	return access.InGroup(cred, gid)

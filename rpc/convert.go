@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 )
 
@@ -55,7 +56,11 @@ func AttrFromProto(a *metapb.Attr) dfs.Attr {
 
 // CredToProto converts c. The groups are shared.
 func CredToProto(c dfs.Cred) *metapb.Cred {
-	return &metapb.Cred{Uid: c.UID, Gid: c.GID, Groups: c.Groups, Checked: c.Checked}
+	p := &metapb.Cred{Uid: c.UID, Gid: c.GID, Groups: c.Groups, Checked: c.Checked}
+	if n := len(c.Groups) - 1; n >= 0 && c.Groups[n] == access.NoCapabilities { // an older leader must not pass that group to newer masters
+		p.Groups, p.NoCapabilities = c.Groups[:n], true
+	}
+	return p
 }
 
 // CredFromProto converts c. The groups are shared. nil is the zero Cred: uid 0, unchecked.

@@ -36,9 +36,26 @@ func InGroup(cred *dfs.Cred, gid uint32) bool {
 	return cred.GID == gid || slices.Contains(cred.Groups, gid)
 }
 
+// NoCapabilities is a group that Linux does not have. User 0 in it has only the rights of an owner, as in a container that
+// has dropped its capabilities. As a group, it goes wherever a user's rights go: into the log, and into stored jobs.
+const NoCapabilities = ^uint32(0)
+
+// IsRoot reports whether a user overrides permissions.
+func IsRoot(cred *dfs.Cred) bool {
+	return cred.UID == 0 && !slices.Contains(cred.Groups, NoCapabilities)
+}
+
+// WithoutCapabilities returns a user who overrides no permissions.
+func WithoutCapabilities(cred dfs.Cred) dfs.Cred {
+	if IsRoot(&cred) {
+		cred.Groups = append(slices.Clip(cred.Groups), NoCapabilities)
+	}
+	return cred
+}
+
 // NeedsACL reports whether May needs the inode's access ACL. Linux does not read a list whose mask allows nothing.
 func NeedsACL(a *dfs.Attr, cred *dfs.Cred) bool {
-	return a.Flags&dfs.FlagAccessACL != 0 && a.Mode&0o070 != 0 && cred.UID != 0
+	return a.Flags&dfs.FlagAccessACL != 0 && a.Mode&0o070 != 0 && !IsRoot(cred)
 }
 
 // May is Linux's generic_permission. Exactly one class counts. Root still needs one x bit to execute anything but a folder.
@@ -46,9 +63,9 @@ func NeedsACL(a *dfs.Attr, cred *dfs.Cred) bool {
 func May(a *dfs.Attr, acl []byte, cred *dfs.Cred, want uint32) error {
 	bits := a.Mode
 	switch {
-	case cred.UID == 0 && (a.IsDir() || a.Mode&0o111 != 0):
+	case IsRoot(cred) && (a.IsDir() || a.Mode&0o111 != 0):
 		return nil
-	case cred.UID == 0:
+	case IsRoot(cred):
 		bits = Read | Write
 	case len(acl) > HeaderBytes:
 		bits = byACL(a, acl[HeaderBytes:], cred, want)
@@ -85,5 +102,5 @@ func byACL(a *dfs.Attr, entries []byte, cred *dfs.Cred, want uint32) (bits uint3
 
 // Sticks reports whether the sticky bit of a folder keeps a user from removing a name of the victim.
 func Sticks(dir, victim *dfs.Attr, cred *dfs.Cred) bool {
-	return dir.Mode&0o1000 != 0 && cred.UID != 0 && cred.UID != dir.UID && cred.UID != victim.UID
+	return dir.Mode&0o1000 != 0 && !IsRoot(cred) && cred.UID != dir.UID && cred.UID != victim.UID
 }

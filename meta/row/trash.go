@@ -5,12 +5,13 @@ import (
 	"fmt"
 
 	"dfs"
+	"dfs/internal/access"
 )
 
 // Shows reports whether a user may see an entry of the trash. No row says who could reach it before its removal, so only
 // root, its owner and the user that removed it may.
 func (t *Trashed) Shows(cred *dfs.Cred, owner uint32) bool {
-	return cred.UID == 0 || cred.UID == owner || cred.UID == t.UID
+	return access.IsRoot(cred) || cred.UID == owner || cred.UID == t.UID
 }
 
 // TrashRule says what happens to the files that are removed below a folder. The nearest rule above a file counts.

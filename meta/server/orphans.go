@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/auth"
 	"dfs/internal/wait"
 	"dfs/meta"
@@ -90,6 +91,9 @@ func (l *leadership) closeAll(id dfs.SessionID) {
 // credOf returns the credentials for a request, within the restrictions of the session.
 func (s *Server) credOf(session uint64, p *metapb.Cred) dfs.Cred {
 	c := rpc.CredFromProto(p)
+	if p.GetNoCapabilities() && s.group.Node().Level() >= meta.TrustLevel {
+		c = access.WithoutCapabilities(c)
+	}
 	if l := s.leading.Load(); l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -428,13 +428,14 @@ func (x *Attr) GetWritten() uint64 {
 }
 
 type Cred struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Uid           uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
-	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
-	Groups        []uint32               `protobuf:"varint,3,rep,packed,name=groups,proto3" json:"groups,omitempty"`
-	Checked       bool                   `protobuf:"varint,4,opt,name=checked,proto3" json:"checked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Uid            uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid            uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Groups         []uint32               `protobuf:"varint,3,rep,packed,name=groups,proto3" json:"groups,omitempty"`
+	Checked        bool                   `protobuf:"varint,4,opt,name=checked,proto3" json:"checked,omitempty"`
+	NoCapabilities bool                   `protobuf:"varint,5,opt,name=no_capabilities,json=noCapabilities,proto3" json:"no_capabilities,omitempty"` // user 0 has only the rights of an owner. It counts for questions, from format level 13 on
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cred) Reset() {
@@ -491,6 +492,13 @@ func (x *Cred) GetGroups() []uint32 {
 func (x *Cred) GetChecked() bool {
 	if x != nil {
 		return x.Checked
+	}
+	return false
+}
+
+func (x *Cred) GetNoCapabilities() bool {
+	if x != nil {
+		return x.NoCapabilities
 	}
 	return false
 }
@@ -9336,12 +9344,13 @@ const file_meta_proto_rawDesc = "" +
 	"\vxattr_bytes\x18\x10 \x01(\rR\n" +
 	"xattrBytes\x12\x12\n" +
 	"\x04area\x18\x11 \x01(\x04R\x04area\x12\x18\n" +
-	"\awritten\x18\x12 \x01(\x04R\awritten\"\\\n" +
+	"\awritten\x18\x12 \x01(\x04R\awritten\"\x85\x01\n" +
 	"\x04Cred\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
 	"\x06groups\x18\x03 \x03(\rR\x06groups\x12\x18\n" +
-	"\achecked\x18\x04 \x01(\bR\achecked\"\x8f\x01\n" +
+	"\achecked\x18\x04 \x01(\bR\achecked\x12'\n" +
+	"\x0fno_capabilities\x18\x05 \x01(\bR\x0enoCapabilities\"\x8f\x01\n" +
 	"\x06Extent\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\x04R\x03off\x12\x10\n" +
 	"\x03len\x18\x02 \x01(\rR\x03len\x12\x14\n" +

@@ -287,3 +287,18 @@ func TestTrashRestoreNamesReplacedFilesAndJournals(t *testing.T) {
 		"dfs trash restore d --since 1h 2>&1 | grep 'replaced.*d/thesis'; grep 1 d/notes; grep 2 d/thesis",
 		"echo 1 | tee db db-wal; rm db db-wal; dfs trash restore db --since 1h 2>&1 | grep 'journals.*db-wal'")
 }
+
+func TestUser0WithoutCapabilitiesIsOnlyAnOwner(t *testing.T) {
+	h := newHistory(t)
+	const bare = "setpriv --bounding-set -all --inh-caps -all "
+	h.run(0, "dfs trash set . 1d --all; mkdir -m777 all; mkdir -m700 own; echo x >own/f")
+	h.run(1001, "cd all; mkdir closed; echo x | tee closed/f gone")
+	h.run(0, "dfs snapshot create s")
+	h.run(1001, "cd all; chmod 700 closed; rm gone")
+	h.run(0, "cat .dfs-snapshots/s/all/closed/f all/.dfs-trash/gone",
+		failsWith(bare+"cat .dfs-snapshots/s/all/closed/f", "denied"),
+		failsWith(bare+"cat all/.dfs-trash/gone", "denied"),
+		failsWith(bare+"dfs clone all/closed copy", "denied"),
+		failsWith(bare+"dfs remove all/closed --yes --wait", "closed")+"test -e all/closed/f",
+		bare+"sh -ec 'cat .dfs-snapshots/s/own/f; dfs clone own twin; rm twin/f; dfs trash restore twin/f --yes; dfs remove twin --yes --wait'")
+}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/mountinfo"
 	"dfs/internal/procfs"
 )
@@ -188,6 +189,18 @@ func SeesAll() bool {
 func ReadsAll(thread uint32) bool {
 	status, _ := procfs.Read(thread, "status") // without it there is none
 	return effective(status)&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) != 0 && sharesUsers(thread)
+}
+
+// AsCapable takes from user 0 the rights of root, if /proc shows that its thread has given them up.
+func AsCapable(cred dfs.Cred, thread uint32) dfs.Cred {
+	if cred.UID != 0 {
+		return cred
+	}
+	status, _ := procfs.Read(thread, "status")
+	if _, seen := callerIn(status); seen && effective(status)&(1<<unix.CAP_DAC_OVERRIDE) == 0 {
+		return access.WithoutCapabilities(cred)
+	}
+	return cred
 }
 
 // sharesUsers reports whether a thread is in the user namespace of this process.
