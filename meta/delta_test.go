@@ -16,6 +16,7 @@ import (
 	. "dfs/meta"
 	"dfs/meta/delta"
 	"dfs/meta/row"
+	"dfs/object"
 	"dfs/proto/mirrorpb"
 )
 
@@ -274,5 +275,18 @@ func TestDeltaCallsTooDeepAFolderUnknown(t *testing.T) {
 	list, _, err := changes(h.view, req, delta.Limits{Bytes: 1, Names: 100, Path: 600})
 	if err != nil || len(list) != 7 || list[3].Kind != mirrorpb.Change_UNKNOWN {
 		t.Errorf("%v, %v", list, err)
+	}
+}
+
+func TestDeltaHasARenamedFolderOfUploads(t *testing.T) {
+	b := &privateBucket{bench: newBench(t)}
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	b.do(&Publish{Spot: Spot{Folder: dfs.RootIno, Key: "0/k", Uploads: true, Unmade: true}, Ino: b.fresh(), Layout: dfs.DefaultLayout, Digest: object.Digest{ETag: "x"}})
+	req := &mirrorpb.DeltaRequest{Top: uint64(dfs.RootIno), From: b.own(&PutSnapshot{Name: "before", By: "admin"}).Token, Content: true}
+	b.do(&Rename{Parent: dfs.RootIno, Name: object.UploadsName, NewParent: dfs.RootIno, NewName: "mine"})
+	req.To = b.own(&PutSnapshot{Name: "after", By: "admin"}).Token
+	list, _, err := changes(b.view, req, delta.Limits{Bytes: 1 << 20, Names: 100, Extents: 100})
+	if err != nil || len(list) != 7 || slices.ContainsFunc(list[1:], func(c *mirrorpb.Change) bool { return c.Origin != mirrorpb.Change_NEW }) {
+		t.Errorf("want two new folders and a file: %v, %v", list, err)
 	}
 }

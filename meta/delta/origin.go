@@ -55,7 +55,7 @@ func (w *walker) formerName(v, other meta.View, in, twin *row.Inode) (at named, 
 		n := names[i]
 		dir, dirErr := w.pathOf(v, n.Folder)
 		there, thereErr := namesAt(other, n.Backlink)
-		if err = cmp.Or(dirErr, thereErr); dir == "" || exclude.Matches(w.req.Exclude, dir+n.name) {
+		if err = cmp.Or(dirErr, thereErr); dir == "" || isUploads(n.name, in) || exclude.Matches(w.req.Exclude, dir+n.name) {
 			continue
 		}
 		if in.IsDir() || !slices.ContainsFunc(there, func(d row.Dentry) bool { return d.Name == n.name && d.Ino == in.Ino }) {
@@ -80,12 +80,12 @@ func (w *walker) pathOf(v meta.View, ino dfs.Ino) (path string, err error) {
 	var names []string
 	for depth := 0; ino != w.Top; {
 		in, err := inode(v, ino)
-		if in == nil || in.S3.Uploads || len(names) > hintsMax {
+		if in == nil || len(names) > hintsMax {
 			return "", err
 		}
 		open, openErr := w.isOpen(v, in)
 		at, err := w.nameOfFolder(v, in)
-		if depth = deeper(depth, at.name); !open || at.name == "" || w.tooDeep(depth) {
+		if depth = deeper(depth, at.name); !open || at.name == "" || isUploads(at.name, in) || w.tooDeep(depth) {
 			return "", cmp.Or(err, openErr)
 		}
 		names, ino = append(names, at.name), at.Folder

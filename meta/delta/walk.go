@@ -184,6 +184,9 @@ func (w *walker) shiftsPolicies(f *folder) bool {
 	return w.req.Content && f.was != nil && f.was.Layout != f.in.Layout
 }
 
+// isUploads reports whether an entry has unfinished uploads, which are no files yet. Under another name it is a user's folder.
+func isUploads(name string, in *row.Inode) bool { return meta.CloneSkips(name, in, meta.TrustLevel) }
+
 // inode returns nil for an inode that the caller's view lacks.
 func inode(v meta.View, ino dfs.Ino) (*row.Inode, error) {
 	if ino == 0 {
@@ -256,10 +259,10 @@ func (w *walker) compare(f *folder, e *entry) (c *mirrorpb.Change, was, in *row.
 	if err = cmp.Or(err, wasErr); err != nil {
 		return nil, nil, nil, err
 	}
-	if was != nil && was.IsDir() && was.S3.Uploads { // unfinished uploads are no files yet
+	if isUploads(e.name, was) {
 		was, e.was = nil, row.Dentry{}
 	}
-	if in != nil && in.IsDir() && in.S3.Uploads {
+	if isUploads(e.name, in) {
 		in, e.is = nil, row.Dentry{}
 	}
 	c = &mirrorpb.Change{Kind: mirrorpb.Change_PUT, Name: []byte(e.name), Mode: cmp.Or(e.is.Mode, e.was.Mode)}
