@@ -254,6 +254,13 @@ func TestErrorsSayWhatIsWrong(t *testing.T) {
 	if err := r.Verify(ctx, *m.parent); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), `"report"`) {
 		t.Errorf("Verify = %v", err)
 	}
+	other, err := Open(ctx, s, password)
+	must(t, err)
+	_, err = other.Survey(ctx)
+	wantError(t, err, ErrDamaged)
+	must(t, d.Flip("/vault/"+packName(r.index.pack(b.pack).id), int64(b.off)+50, 1))
+	_, err = other.Survey(ctx)
+	must(t, err)
 
 	must(t, disk.RemoveAll(d, "/vault"))
 	_, err = Open(ctx, s, password)

@@ -180,6 +180,7 @@ func (r *Repo) openBlob(pack ID, b blob, sealed []byte) ([]byte, error) {
 		err = errChecksum
 	}
 	if err != nil {
+		r.unmarked.Store(pack, true)
 		return nil, r.damaged("a blob in "+packName(pack), err)
 	}
 	return plain, nil

@@ -106,6 +106,7 @@ func (r *reader) run(ctx context.Context, snapshot ID, subpath string) error {
 	}
 	r.fetcher = &fetcher{repo: r.repo, index: x}
 	r.fetcher.ctx, r.fetcher.cancel = context.WithCancel(ctx)
+	defer r.repo.markDamage(ctx)
 	defer r.fetcher.close()
 	walker := newWalker(r.repo, x)
 	t, err := r.findTop(ctx, walker, &f, subpath)

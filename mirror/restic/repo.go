@@ -99,6 +99,7 @@ type Repo struct {
 	snapshots  sync.Map // Snapshot by ID
 	zeroIDs    sync.Map // by length
 	indexBytes sync.Map // the length of each index file when it was sound, by ID
+	unmarked   sync.Map // the IDs of damaged packs: see markDamage
 	opener     atomic.Pointer[opener]
 	keepsLocks atomic.Bool
 	oldLocks   sync.Map // the IDs of own locks that could not be removed

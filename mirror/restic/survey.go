@@ -31,7 +31,7 @@ func (r *Repo) checkKey(ctx context.Context) error {
 	return err
 }
 
-// Survey fails with ErrDamaged if a pack or an index file is missing or too short. It reads none, and returns how many there are.
+// Survey fails with ErrDamaged if a pack or an index file is missing, too short, or known to be damaged. It returns how many there are.
 func (r *Repo) Survey(ctx context.Context) (files int, _ error) {
 	x, err := r.currentIndex(ctx)
 	if err != nil {
@@ -49,6 +49,9 @@ func (r *Repo) Survey(ctx context.Context) (files int, _ error) {
 	x.mu.RUnlock()
 	if err = r.checkSizes(ctx, indexDir, indexes); err == nil {
 		err = r.checkSizes(ctx, dataDir, packs)
+	}
+	if err == nil {
+		err = r.checkMarked(ctx, packs)
 	}
 	if errors.Is(err, ErrDamaged) {
 		if now, _ := r.currentIndex(ctx); now != x { // a prune removes index files before their packs

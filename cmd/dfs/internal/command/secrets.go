@@ -31,12 +31,9 @@ func ReadSecret(flag, name string) (string, error) {
 	return strings.TrimSpace(input.Text(string(saved))), nil
 }
 
-// PasswordFile completes --password-file from the environment.
-func PasswordFile(flag string) string { return cmp.Or(flag, os.Getenv("RESTIC_PASSWORD_FILE")) }
-
 // ReadPassword reads the password of a repository.
 func ReadPassword(file string) ([]byte, error) {
-	if file = PasswordFile(file); file == "" {
+	if file = cmp.Or(file, os.Getenv("RESTIC_PASSWORD_FILE")); file == "" {
 		return nil, cli.Usagef("name a file with the password of the repository: --password-file FILE")
 	}
 	password, err := ReadSecret("password-file", file)

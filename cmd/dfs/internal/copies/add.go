@@ -116,7 +116,7 @@ on its machine. Each round costs as much as has changed. The repository has rest
 and is created if there is none. Keep the password outside of this cluster.
 
 The keys of a bucket come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. They are stored
-whenever the password is given.
+with a new backup, and whenever --password-file is given.
 
 ` + aboutChanges,
 		Example: `  dfs backup add /mnt/dfs/site /srv/vault/site --password-file pw
@@ -135,7 +135,7 @@ whenever the password is given.
 				return cli.Usagef("%s is on a mount of dfs, and may be lost with the folder: use another disk, or a bucket", place)
 			}
 			req, isNew, err := g.request(cmd, mirrorpb.Copy_BACKUP, folder, place)
-			if err == nil && (isNew || command.PasswordFile(passwordFile) != "") {
+			if err == nil && (isNew || passwordFile != "") { // restic's variable may be for another repository
 				req.Secrets = &mirrorpb.Secrets{}
 				req.Secrets.Password, err = command.ReadPassword(passwordFile)
 			}
