@@ -43,6 +43,7 @@ func (w *worker) promote(ctx context.Context, encoded []byte) error {
 func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
+	var opens string
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
 		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
@@ -56,6 +57,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		if encoded, dropped, err = w.withoutMoved(ctx, list.Snapshots, encoded); err != nil {
 			return err
 		}
+		opens, _ = w.reopens(ctx, c.PromoteTo, to.Snapshot) // a failover must not fail for a warning
 		to.Undone = w.common()
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
@@ -87,6 +89,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	for _, err := range refused {
 		w.logger.Warn("a setting of the source is not set", "err", err)
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
+	}
+	if opens != "" {
+		s.Note = strings.TrimSuffix(opens+"; "+s.Note, "; ")
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
 		s.Note = strings.TrimSuffix(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q; %s", lacks, s.Note), "; ")
@@ -147,6 +152,31 @@ func (w *worker) unreadable(ctx context.Context) string {
 	return ""
 }
 
+// reopens says which folder a rollback from one own snapshot to another would open; empty if none.
+func (w *worker) reopens(ctx context.Context, earlier, later uint64) (string, error) {
+	base, err := w.home.topIn(ctx, w.copy.Folder, earlier)
+	d, deltaErr := w.home.delta(ctx, w.copy.Folder, earlier, later, nil)
+	if err = cmp.Or(err, deltaErr); err != nil {
+		return "", err
+	}
+	name, err := d.Closed(ctx, w.fs, base)
+	if name == "" {
+		return "", err
+	}
+	return fmt.Sprintf("folders such as %.100q get back readers whom they had lost, also for their later snapshots and their trash", name), err
+}
+
+// mayUndo asks before a rejoin gives a path back to an earlier tenant, or a folder to earlier readers.
+func (w *worker) mayUndo(ctx context.Context, r *round, earlier, later uint64) error {
+	opens, err := w.reopens(ctx, earlier, later)
+	if err = cmp.Or(err, w.spareTenants(ctx, r)); opens == "" {
+		return err
+	} else if err != nil {
+		return fmt.Errorf("%s; and %w", opens, err)
+	}
+	return r.ask(mirrorpb.State_TENANTS, "%s: close them at the source too if they are private, and run 'dfs mirror accept'", opens)
+}
+
 // rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has
 // the snapshot that the mirror copied last, that is their common state, and the first round goes back there.
 func (w *worker) rejoin(ctx context.Context, r *round) error {
@@ -191,8 +221,8 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		if err != nil {
 			return err
 		}
-		if !unsent.Empty() { // the rollback may give a path back to an earlier tenant
-			if err := w.spareTenants(ctx, r); err != nil {
+		if !unsent.Empty() {
+			if err := w.mayUndo(ctx, r, s.Snapshot, kept.Number); err != nil {
 				return err
 			}
 		}

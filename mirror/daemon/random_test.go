@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,6 +107,17 @@ func TestMirrorSurvivesFaultsAndFailovers(t *testing.T) {
 	}
 }
 
+// letRejoin accepts that a rejoin opens the folders which random changes have closed.
+func (s *testSite) letRejoin(id uint64) {
+	answered := uint64(0)
+	settled := func(c *mirrorpb.Copy) bool {
+		return !c.State.Rejoining || c.State.Tried.Accepts >= answered && strings.Contains(c.State.Error, "get back readers")
+	}
+	for s.order(id, mirrorpb.ControlRequest_NOW); s.await(id, "rejoin", settled).State.Rejoining; {
+		answered = s.order(id, mirrorpb.ControlRequest_ACCEPT).Accepts
+	}
+}
+
 func failOverAndBack(t *testing.T, rng *rand.Rand, source, target *testSite, disturb func(_ *rand.Rand, source, target *testSite)) {
 	const rate = 40 << 10 // so that a round takes seconds
 	states := map[string]bool{}
@@ -120,6 +132,7 @@ func failOverAndBack(t *testing.T, rng *rand.Rand, source, target *testSite, dis
 		id := target.follow(source, turn > 0, rate)
 		for range 2 {
 			disturb(rng, source, target)
+			target.letRejoin(id)
 			target.has(target.now(id).Snapshot, want)
 			want = change()
 			target.order(id, mirrorpb.ControlRequest_NOW)

@@ -199,3 +199,16 @@ func TestRejoinAfterAnEarlierPromotionKnowsWhichInodesAreTheSame(t *testing.T) {
 		}
 	})
 }
+
+func TestRejoinAsksBeforeItOpensAFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		dir := must(source.fs.Mkdir(t.Context(), root, dfs.Ino(source.top), "closed", 0o755))
+		target.now(id)
+		must(source.fs.SetAttr(t.Context(), root, dir.Ino, client.SetAttr{Mode: new(uint32(0o700))}))
+		target.promote(id)
+		back := source.follow(target, true, 0)
+		source.fails(back, `"closed" get back readers`)
+		source.order(back, mirrorpb.ControlRequest_ACCEPT)
+		source.has(source.now(back).Snapshot, target.tree(0))
+	})
+}
