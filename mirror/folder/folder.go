@@ -160,6 +160,7 @@ type dir struct {
 	narrow  *tree.Inode // its present rights, if those of the record would give its old files new readers
 	doubted bool        // for Options.Renew: it may have been the copy of another folder
 	keeps   bool        // a name in or below it has stayed as it was, against the records
+	past    bool        // it, or a folder below it, may guard old versions of S3
 	waits   bool        // for Options.DeleteLast: a name in or below it may have to go
 	draft   bool        // it has a temporary name, or goes with a folder that has one
 	empty   bool        // it had no names

@@ -64,7 +64,7 @@ func (w *writer) hidePast(ctx context.Context, a *dfs.Attr) error {
 func (w *writer) narrow(ctx context.Context, d *dir) error {
 	both := d.record.Inode
 	both.Mode &= d.attr.Mode | ^uint32(0o077)
-	if w.Guard && !d.empty {
+	if d.past = d.attr.Flags&dfs.FlagAside != 0; w.Guard && (!d.empty || d.past) {
 		who, err := NewReader(ctx, w.fs, &d.attr, &d.record.Inode)
 		if who != "" {
 			d.narrow = &both
@@ -85,14 +85,14 @@ func (w *writer) narrow(ctx context.Context, d *dir) error {
 
 // keepNarrow does not let a record open a folder with files that the source lacks. Their owner may have removed them just to open it.
 func (w *writer) keepNarrow(d *dir) error {
-	if d.keeps && d.in != nil {
-		d.in.keeps = true
+	if d.in != nil {
+		d.in.keeps, d.in.past = d.in.keeps || d.keeps, d.in.past || d.past && !Unfinished(&d.in.attr)
 	}
-	if !d.keeps || d.narrow == nil {
+	if !d.keeps && !d.past || d.narrow == nil {
 		return nil
 	}
 	d.record.Inode = *d.narrow
-	return w.lose(d.place, errors.New("its new permissions, which would open files that only the target has: remove those, or set the permissions yourself"))
+	return w.lose(d.place, errors.New("its new permissions, which would open files or old versions that only the target has: set the permissions yourself, or add --allow-new-readers"))
 }
 
 // GateOf returns the permissions of a record.

@@ -65,6 +65,7 @@ type job struct {
 	limiter  pace.Limiter
 	seed     maphash.Seed
 	buffers  buffers
+	mounts   mountTable
 
 	going   []string    // the last name that was counted as removed, and such folders above it
 	mixed   bool        // a name that the source lacks has stayed

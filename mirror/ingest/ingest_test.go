@@ -380,7 +380,7 @@ func restores(r *rig) {
 
 	r.is(r.fs.WriteFile(r.Context(), root, r.at("cache/newer"), nil, 0o644), nil)
 	must(r.fs.SetAttr(r.Context(), root, r.stat("cache").Ino, client.SetAttr{Mode: new(uint32(0o700))}))
-	for _, refusal := range []string{"its present files to group 0", "another folder than in the backup"} {
+	for _, refusal := range []string{"their old versions, to group 0", "another folder than in the backup"} {
 		_, err := restore()
 		r.is([]any{strings.Contains(fmt.Sprint(err), refusal), r.stat("cache").Mode & 0o777}, []any{true, 0o700})
 		grants.Folders = []uint64{uint64(r.stat("cache").Ino)}
@@ -541,7 +541,7 @@ func sparesWhatMovesMeanwhile(r *rig) {
 	from := must(openLocal(r.Context(), j))
 	r.sh("sleep 0.05; rm busy/f") // after a tick of the file system's clock
 	r.is(j.run(r.Context(), from), nil)
-	r.is([]any{r.lost, r.names("busy"), r.names("calm")}, "[[busy/f] [f] []]")
+	r.is([]any{r.lost, r.names("busy"), r.names("calm")}, "[[busy] [f] []]")
 }
 
 func changesATypeLast(r *rig) {

@@ -24,7 +24,7 @@ type local struct {
 	*job
 	device uint64 // of the top, unless that is in this cluster
 	began  time.Time
-	busy   sync.Map // for Delete: the paths of the folders that have changed between then and the end of their listing
+	busy   sync.Map // the paths of the folders that have changed between then and the end of their listing
 }
 
 const listNames = 512 // at once
@@ -35,8 +35,11 @@ func openLocal(ctx context.Context, j *job) (origin, error) {
 	if err := top.describe(ctx); err != nil {
 		return nil, fmt.Errorf("the source %s: %w", j.Source, err)
 	}
+	if err := j.checkFUSE(top); err != nil {
+		return nil, err
+	}
 	j.sourceID = top.e.identity
-	j.lookAbove(ctx, top.e.UID, closedAbove(string(j.Source)))
+	j.lookAbove(ctx, top.e.UID, closedAbove(string(j.Source), &j.mounts))
 	if j.mountedAt(ctx, string(j.Source)) != 0 {
 		return &local{job: j, began: time.Now()}, nil
 	}
@@ -50,9 +53,6 @@ func (j *job) localTop(dir string) *localFile {
 // spares keeps a name that may have moved into a folder which the walk had passed already.
 func (l *local) spares(_ context.Context, at string) bool {
 	_, busy := l.busy.Load(path.Dir(at))
-	if busy {
-		l.lose(at, errors.New("not removed: its folder has changed during the import: run that again"))
-	}
 	return busy
 }
 
@@ -61,6 +61,7 @@ func (l *local) noteChange(dir *localFile) {
 	st, err := dir.stat(unix.AT_STATX_FORCE_SYNC)
 	if at := timeOf(st.Ctime); err != nil || at != dir.e.Ctime || at.Time().After(l.began) && time.Until(at.Time()) < time.Minute {
 		l.busy.Store(dir.e.path(), true)
+		l.lose(dir.e.path(), errors.New("it has changed during the import, so the copy may lack names that have moved: run that again"))
 	}
 }
 
@@ -79,7 +80,7 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 			}
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)
-			} else if e.Kind == tree.Leave && l.Delete {
+			} else if e.Kind == tree.Leave {
 				l.noteChange(e.file.(*localFile))
 			}
 			emit(e)
@@ -107,6 +108,8 @@ func (l *local) walk(ctx context.Context, dir *localFile, emit func(*entry)) {
 	e := dir.e
 	if e.err = dir.describe(ctx); e.err == nil && e.ID == uint64(l.top.Ino) && e.device != l.device && e.system == unix.FUSE_SUPER_MAGIC {
 		e.err = errors.New("it is the target: use --exclude")
+	} else if e.err == nil {
+		e.err = l.checkFUSE(dir)
 	}
 	if e.err != nil {
 		dir.close()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -65,8 +66,8 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 			return cli.Refusedf("%q has been shared since the backup, by a token, an S3 key or a bucket's policy, and their users would get the old files. %s", e.path(), next)
 		}
 		who, err := folder.NewReader(ctx, b.fs, &e.old, &e.Inode)
-		if who != "" && e.old.Size > 0 {
-			return cli.Refusedf("the old permissions of %q would open its present files to %s. %s", e.path(), who, next)
+		if who != "" && (e.old.Size > 0 || e.in != nil) { // an empty folder may still guard its past
+			return cli.Refusedf("the old permissions of %q would open its files, or their old versions, to %s. %s", e.path(), who, next)
 		}
 		return err
 	})
@@ -174,9 +175,15 @@ func (j *job) parentOf(ctx context.Context, dir dfs.Ino) (dfs.Attr, error) {
 	return j.fs.GetAttr(ctx, list.Parent)
 }
 
-// closedAbove returns the owners of the folders above a local one that keep some users out. Root stands for what it cannot see.
-func closedAbove(dir string) (owners []uint32) {
+// closedAbove returns the owners of the mounts and folders above a local folder that keep some users out. Root stands for what it cannot see.
+func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 	dir, err := filepath.EvalSymlinks(dir)
+	for at := dir; err == nil && at != filepath.Dir(at); at = filepath.Dir(at) {
+		var st unix.Stat_t
+		if err = again(func() error { return unix.Stat(at, &st) }); mounts.isPrivate(st.Dev) {
+			owners = append(owners, uint32(os.Geteuid()))
+		}
+	}
 	for acl := make([]byte, dfs.XattrMax); err == nil && dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
 		var st unix.Stat_t

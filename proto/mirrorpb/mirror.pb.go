@@ -442,9 +442,10 @@ type DeltaRequest struct {
 	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // a snapshot; 0: nothing, so all is new
 	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`     // it may be the older one
 	After         *Cursor                `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	Exclude       [][]byte               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`  // patterns of names, or with "/" first, paths below the top
-	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"` // with targets, xattrs, data and extents
-	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`   // with the changed ranges; content has them too
+	Exclude       [][]byte               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`                    // patterns of names, or with "/" first, paths below the top
+	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"`                   // with targets, xattrs, data and extents
+	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`                     // with the changed ranges; content has them too
+	OnlyTorn      bool                   `protobuf:"varint,8,opt,name=only_torn,json=onlyTorn,proto3" json:"only_torn,omitempty"` // by a mount: no changes, but EBUSY if the top is in a mirror that has half a round
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -524,6 +525,13 @@ func (x *DeltaRequest) GetContent() bool {
 func (x *DeltaRequest) GetRanges() bool {
 	if x != nil {
 		return x.Ranges
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetOnlyTorn() bool {
+	if x != nil {
+		return x.OnlyTorn
 	}
 	return false
 }
@@ -3720,7 +3728,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xbd\x01\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xda\x01\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3728,7 +3736,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05after\x18\x04 \x01(\v2\x15.dfs.mirror.v1.CursorR\x05after\x12\x18\n" +
 	"\aexclude\x18\x05 \x03(\fR\aexclude\x12\x18\n" +
 	"\acontent\x18\x06 \x01(\bR\acontent\x12\x16\n" +
-	"\x06ranges\x18\a \x01(\bR\x06ranges\"0\n" +
+	"\x06ranges\x18\a \x01(\bR\x06ranges\x12\x1b\n" +
+	"\tonly_torn\x18\b \x01(\bR\bonlyTorn\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +

@@ -75,3 +75,14 @@ func TestImportNoticesALostMount(t *testing.T) {
 		for d in $all; do for flag in -y "--delete -y"; do `+failsWith("dfs import $S/$d ${d##*/} $flag", "was mounted")+`done; done
 		ls up/point/in/f point/in/f in/f; rm $DFS_MANIFEST/*/mount-*; dfs import $S/up/point/in in`)
 }
+
+func TestImportGivesNoNewReaders(t *testing.T) {
+	h := newHistory(t)
+	must(t, buildMirror())
+	_, client := h.localS3(t)
+	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	env := "export DFS_MANIFEST=" + t.TempDir() + " P=" + h.mount(t, "allow-other=false").dir + "; "
+	h.run(0, env+"mkdir -p from/d; echo x >from/d/f; dfs import from open; dfs import $P/from private; test $(stat -c %a open)-$(stat -c %a private) = 755-700",
+		env+"dfs snapshot create s; "+failsWith("dfs import from/.dfs-snapshots/s copy", "dfs clone")+"test ! -e copy",
+		env+"dfs import from box; chmod 700 box/d; echo secret >box/d/g; rm box/d/*; "+failsWith("dfs import from box", "old versions")+"test $(stat -c %a box/d) = 700")
+}
