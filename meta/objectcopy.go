@@ -108,7 +108,7 @@ func (tx *tx) emptyObject(in *row.Inode) error {
 	if edited != "" {
 		err = tx.dropDataXattrs(in, editedXattr, object.DigestXattr)
 	}
-	return cmp.Or(err, tx.dropDataXattrs(in, dataXattrs[:]...))
+	return cmp.Or(err, tx.dropDataXattrs(in, append(dataXattrs[:], object.XattrPrefix+object.TagsFor)...))
 }
 
 // outdateTags marks tags as those of earlier data. To remove them would end a policy's Deny together with its Allow.

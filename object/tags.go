@@ -18,7 +18,7 @@ const TagsFor = "tags-for"
 // TagsStamp returns the value of TagsFor. The size and mtime hold for a copy too, and the ETag after touch(1).
 func TagsStamp(a *dfs.Attr) string { return stampOf(a) + ETagOf(a, Digest{}) }
 
-// MarkStaleTags adds StaleTags to those of a file without a digest, if they were set for other data. editedCopy says that the
+// MarkStaleTags adds StaleTags to those of a file from a mount, if they were set for other data. editedCopy says that the
 // file has brought along a digest that does not fit.
 func MarkStaleTags(list []Xattr, a *dfs.Attr, editedCopy bool) {
 	index := func(name string) int { return slices.IndexFunc(list, func(x Xattr) bool { return x.Name == name }) }

@@ -58,8 +58,8 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 	if o.Xattrs, err = k.V.ObjectXattrs(in); err == nil && extents > 0 {
 		o.Extents, o.More, err = k.V.ExtentsOf(in, 0, extents)
 	}
-	if o.Digest.ETag == "" {
-		object.MarkStaleTags(o.Xattrs, &in.Attr, in.S3.DigestRow)
+	if in.S3.Digest.ETag == "" { // the digest of a copy says nothing of tags that its target had before
+		object.MarkStaleTags(o.Xattrs, &in.Attr, in.S3.DigestRow && o.Digest.ETag == "")
 	}
 	return o, err
 }

@@ -36,7 +36,7 @@ var verdicts = map[dfs.Errno]error{
 	dfs.ENXIO:       apiError(s3err.ErrNoSuchBucket),
 	dfs.EACCES:      denied("The permissions of a file or folder do not allow this to the user of the key."),
 	dfs.EPERM:       denied("The file or its folder is immutable or append-only (see lsattr on a mount), or the folder is sticky and the file belongs to another user."),
-	dfs.EROFS:       denied("This gateway is read-only."),
+	dfs.EROFS:       denied("This gateway is read-only, or the folder is a mirror or a demoted source."),
 	dfs.EINVAL:      invalid("A parameter is too long, or is not UTF-8."),
 	dfs.E2BIG:       apiError(s3err.ErrMetadataTooLarge),
 	dfs.EFBIG:       apiError(s3err.ErrContentLengthMismatch),

@@ -50,6 +50,10 @@ func TestPolicyLimitsItsKey(t *testing.T) {
 	}
 	refused(t, set(string(policyWith(rule("Allow", "*", "s3:*", "")))), "no Principal")
 	refused(t, set(`{"Statement":{"Effect":"Deny","Action":"s3:DeleteObjects","Resource":"*"}}`), "no action")
+	must(t, set(`{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"},
+		{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/*","Condition":{"StringEquals":{"s3:ExistingObjectTag/class":"secret"}}}]}`))
+	must(t, errOf(c.Get("box/k")), errOf(c.Get("other--s/k")))
+	refused(t, errOf(c.Get("box--s/k")), "AccessDenied")
 	must(t, set(`{"Statement":[]}`))
 	refused(t, errOf(c.Get("box/k")), "AccessDenied")
 	must(t, set(""), remove(c, "box/k"))

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"strings"
 	"testing"
 
 	"dfs"
@@ -20,6 +21,9 @@ func TestRuleByTagSkipsDataThatWasNeverTagged(t *testing.T) {
 	has(t, s.root, "box/k", text)
 	tags := []byte("<Tagging><TagSet>" + tag + "</TagSet></Tagging>")
 	must(t, s.root.Put("box/k?tagging", tags), s.edit("box/k", "x"), s.sweepLater(), errOf(s.root.Get("box/k")))
+	copied := s.attr("box/k")
+	digest := object.Digest{ETag: strings.Repeat("a", 32)}.For(copied)
+	must(t, mount.SetXattr(t.Context(), dfs.Cred{}, copied.Ino, object.DigestXattr, []byte(digest), 0), s.sweepLater(), errOf(s.root.Get("box/k")))
 	must(t, s.root.Put("box/k?tagging", tags), s.sweepLater())
 	refused(t, errOf(s.root.Get("box/k")), "NoSuchKey")
 }

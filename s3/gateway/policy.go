@@ -62,6 +62,10 @@ func (r *request) keyAllows(b *bucket, w *wish) bool {
 	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
 		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
 	}
+	if r.limits != nil && b.snapshot != "" && w.key != "" {
+		w = new(*w)
+		w.oldTags = true
+	}
 	if allows := r.limits == nil || r.ask(r.limits, b, w) == policy.Allow; !allows || r.limits == nil || b.snapshot == "" {
 		return allows
 	}
@@ -89,7 +93,8 @@ func (r *request) decide(b *bucket, w *wish) policy.Effect {
 func (r *request) question(b *bucket, w *wish) *policy.Request {
 	q := &policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Snapshot: b.spelt, Trimmed: r.cfg.TrimSlashes, Values: func(name, tag string) []string { return r.values(w, name, tag) }}
 	q.Unknown = func(name string) bool {
-		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero()
+		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero() ||
+			name == "s3:existingobjecttag" && w.oldTags
 	}
 	if r.operation.name == "HeadBucket" || r.operation.name == "ListAllMyBuckets" { // MinIO has actions of these names
 		q.Actions = append(q.Actions, "s3:"+r.operation.name)

@@ -204,6 +204,7 @@ type wish struct {
 	grant                auth.Permission
 	key, version, prefix string
 	object               *objects.Object // its ACL counts; nil: that of the bucket does
+	oldTags              bool            // the object is from a snapshot, so nothing says how it is tagged today
 }
 
 func (w *wish) resource(b *bucket) string {
