@@ -20,6 +20,7 @@ import (
 	"dfs"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/input"
 	"dfs/internal/mountinfo"
 	"dfs/internal/text"
 	"dfs/internal/wait"
@@ -190,7 +191,7 @@ func splitName(path string) (folder, name string) {
 // realPath returns an absolute path without symlinks.
 func realPath(path string) (string, error) {
 	if !filepath.IsAbs(path) {
-		dir, err := unix.Getwd()
+		dir, err := input.Path(".")
 		if err != nil {
 			return "", err
 		}

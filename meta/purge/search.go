@@ -239,7 +239,9 @@ func (s *search) seenIn(snapshot uint64, folder dfs.Ino, above trail.Moment) tra
 
 // read adds what a folder had.
 func (s *search) read(at visit) error {
-	s.addSource(at)
+	if err := s.addSource(at); err != nil {
+		return err
+	}
 	s.source, s.guess = at.source, at.guess
 	first, rest, _ := strings.Cut(at.rest, "/")
 	names := []string{first}
@@ -268,16 +270,44 @@ func (s *search) read(at visit) error {
 }
 
 // addSource adds the folder that a visited one is a copy of.
-func (s *search) addSource(at visit) {
+func (s *search) addSource(at visit) error {
 	old, is := s.trails.sources[at.folder]
 	if !is || old.from > s.until[at].Nanos {
-		return
+		return nil
 	}
-	if old.name == trail.Restored { // it may have lived on elsewhere after that snapshot
-		old.to = s.seenIn(old.to.Snapshot, old.ino, old.to)
+	if old.name == trail.Restored {
+		switch ended, err := s.endedInPlace(old); {
+		case err != nil:
+			return err
+		case ended:
+			old.to.Snapshot = math.MaxUint64
+		default: // it has lived on elsewhere after that snapshot
+			old.to = s.seenIn(old.to.Snapshot, old.ino, old.to)
+		}
 	}
 	s.source, s.guess = true, at.guess || old.name == trail.Moved
 	s.add(old.ino, true, at.rest, old.to)
+	return nil
+}
+
+// endedInPlace reports whether the source of a restored folder was removed at the path that it has in the restored snapshot.
+func (s *search) endedInPlace(old stay) (bool, error) {
+	last, err := s.v.Latest(old.ino)
+	isGone := func(f meta.Version) bool { return f.Nlink == 0 || f.Rows.SnapshotNumber != 0 }
+	if last.Inode == nil || !isGone(last) {
+		return false, err
+	}
+	above, err := last.Ancestors(dfs.RootIno, s.v.Latest)
+	for _, f := range append(above, last) {
+		places := s.trails.of[f.Ino].Places
+		if isGone(f) && len(places) > 0 { // the last one is its removal
+			places = places[:len(places)-1]
+		}
+		if slices.ContainsFunc(places, func(p trail.Place) bool { return p.At.Snapshot >= old.to.Snapshot && p.At.Nanos <= old.from }) {
+			return false, err
+		}
+	}
+	return true, err
 }
 
 // readMoved adds the inodes whose trails have a name of a folder. Here and below, the empty name means all.

@@ -150,3 +150,18 @@ func TestTrashRestoreIntoANewFolderSaysWhatItLacks(t *testing.T) {
 		"mkdir -p o/d; echo secret >o/d/f; dfs snapshot create s; rm -r o; mkdir o; dfs trash restore o --all; chmod 700 o/d")
 	h.run(1001, "cat .dfs-snapshots/s/o/d/f && exit 1; ls .dfs-snapshots/s/o")
 }
+
+func TestPurgeReachesWhatARestoredFolderHadLater(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, `mkdir d; echo ok >d/f; dfs snapshot create good; sed -i s/ok/secret/ d/f; dfs snapshot create bad
+		rm -r d; dfs snapshot restore . --at good --yes; mv d e`,
+		"dfs purge e/f --yes; test ! -e .dfs-snapshots/bad/d/f")
+}
+
+func TestCommandsRefuseAWorkingFolderThatHasMoved(t *testing.T) {
+	h := newHistory(t)
+	other := h.mount(t).dir
+	for _, line := range []string{"dfs remove d --yes --wait", "dfs clone d c", "dfs quota set d 1G"} {
+		h.run(0, "mkdir -p x/d; cd x; (cd "+other+"; mv x y; mkdir -p x/d); unset PWD; "+failsWith(line, "working folder")+"cd "+other+"; rmdir x/d x; rm -r y")
+	}
+}
