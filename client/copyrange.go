@@ -13,8 +13,8 @@ import (
 
 // CopyRange is copy_file_range(2). It makes bytes of f part of another file, or of f itself at
 // another place, without copying them. It returns how many: fewer than n at the end of the file, or
-// if the file has very many extents. EOPNOTSUPP: the files have different policies, and the caller
-// has to copy the bytes.
+// if the file has very many extents. EOPNOTSUPP: the files have different policies, or some bytes
+// may be lost, and the caller has to copy the bytes.
 func (f *File) CopyRange(ctx context.Context, off int64, to *File, toOff, n int64) (int64, error) {
 	if f.flags&flagAccess == flagWrite || to.flags&flagAccess == flagRead {
 		return 0, dfs.EBADF

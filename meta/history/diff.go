@@ -30,12 +30,14 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	reply := &adminpb.DiffReply{}
 	var stay map[string]bool
 	var unknown leftout.Names
+	var gone error
 	if req.Plan {
 		plan, done, err := k.planRestore(ctx, req.From, req.Target)
 		if errno, failure := duty.Verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
 			return duty.RefusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
 			reply.Notes, reply.LeftOut, reply.NewReaders, stay = plan.Notes, plan.Missed, plan.readers, plan.Stay
+			gone = plan.gone
 			done()
 		}
 	}
@@ -64,6 +66,9 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 			return out.Send(full)
 		})
 	})
+	if err == nil && !differs { // no restore will follow, which would report the loss
+		err = gone
+	}
 	if err != nil {
 		return duty.RefusedFor(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/keys"
+	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -280,6 +281,8 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		if k.Rule() != nil && c.Version != 0 {
 			if op.Pick, op.Next, err = b.pick(k, &w, c); errors.Is(err, dfs.ENOENT) {
 				err = k.Missed(&w, op.Pick.Version)
+			} else if err == nil && scope.ByRules {
+				err = b.mayExpire(k, &w, op.Pick.Version)
 			}
 			op.Umask = c.Scope.GetActor().GetUmask()
 		} else if k.Rule() != nil && b.term.Full() {
@@ -295,16 +298,8 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 // checkNoneGone keeps a copy or a completion from replacing an object by lost bytes. The gateway then copies by reading, which
 // fails only if the loss has hit these very bytes.
 func (b *batch) checkNoneGone(v meta.View, r *meta.CopyRange) error {
-	gone := b.term.Gone()
-	if gone == nil {
-		return nil
-	}
-	source, in, err := v.Behind(r.From)
-	if err != nil {
-		return meta.FailureOf(err) // the command has the verdict
-	}
-	list, _, err := source.ExtentsIn(in, r.FromOff, min(r.FromOff, dfs.FileMax)+r.Len, meta.StepMax)
-	if slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }) {
+	shares, err := query.SharesGone(v, r, b.term.Gone())
+	if shares {
 		return object.Foreign
 	}
 	return err

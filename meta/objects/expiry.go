@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 
+	"dfs"
 	"dfs/meta"
+	"dfs/meta/keys"
+	"dfs/meta/query"
 	"dfs/object"
 	"dfs/proto/metapb"
 )
@@ -27,6 +30,25 @@ func (b *batch) holdRules(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// mayExpire keeps the old versions of an object that has lost data. One of them may be its last readable state.
+func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way, id object.VersionID) error {
+	gone := b.term.Gone()
+	if gone == nil {
+		return nil
+	}
+	newest, _, err := k.Pick(w, 0)
+	if newest.In == nil || newest.ID == id {
+		return meta.FailureOf(err)
+	}
+	_, err = query.ExtentsBelow(k.V, newest.In.Ino, func(e dfs.Extent) error {
+		if gone(e.Chunk) {
+			return object.Unmet
+		}
+		return nil
+	})
+	return err
 }
 
 // awaitExpiry waits for the removals that have seen the earlier rules.

@@ -253,7 +253,11 @@ func VersionPath(v meta.View, ino dfs.Ino, folders map[dfs.Ino]string) (string, 
 		return "", err
 	}
 	folder, err := v.DirPath(marks.Bucket, folders)
-	return fmt.Sprintf("%s%s (version %s)", folder, object.Path(marks.Key), versions.IDOf(top.S3.Versions.Rule, in)), err
+	version := versions.IDOf(top.S3.Versions.Rule, in).String()
+	if object.Path(marks.Key) != marks.Key { // only S3 can delete it
+		version += fmt.Sprintf(" of the key %q", marks.Key)
+	}
+	return fmt.Sprintf("%s%s (version %s)", folder, object.Path(marks.Key), version), err
 }
 
 // ErrGone says that a tree has bytes in chunks that are lost.
@@ -277,4 +281,17 @@ func CheckNoneGone(v meta.View, top dfs.Ino, snapshot uint64, gone func(dfs.Chun
 		return err
 	}
 	return meta.FailureOf(err) // the caller meets any other verdict itself
+}
+
+// SharesGone reports whether a shortened copy would share bytes of a chunk for which gone holds. That may be nil.
+func SharesGone(v meta.View, r *meta.CopyRange, gone func(dfs.ChunkID) bool) (bool, error) {
+	if gone == nil {
+		return false, nil
+	}
+	source, in, err := v.Behind(r.From)
+	if err != nil {
+		return false, meta.FailureOf(err) // the command has the verdict
+	}
+	list, _, err := source.ExtentsIn(in, r.FromOff, min(r.FromOff, dfs.FileMax)+min(r.Len, dfs.FileMax), meta.StepMax)
+	return slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }), err
 }

@@ -116,7 +116,7 @@ func (m *mutation) divide(ctx context.Context, commands []meta.Command) error {
 				err = m.step(ctx, c, op.Ino)
 			}
 		case *meta.CopyRange:
-			err = l.s.failure(l.s.node.Frozen(func(v meta.View) error { return v.Shorten(op) }))
+			err = l.limitCopy(c, op)
 		case *meta.Commit:
 			if m.req.Mutations[i].GetCommit().GetDivisible() {
 				err = m.refuseLarge(i, c, op)
@@ -127,6 +127,22 @@ func (m *mutation) divide(ctx context.Context, commands []meta.Command) error {
 		}
 	}
 	return nil
+}
+
+// limitCopy shortens a copy, and shares no bytes of a lost chunk. The kernel then copies by reading, which meets the loss.
+func (l *leadership) limitCopy(c *meta.Command, op *meta.CopyRange) error {
+	refusal := &meta.Refuse{Errno: dfs.EOPNOTSUPP}
+	gone, mayRefuse := l.keeper.Gone(), l.s.node.Level() >= meta.TraitsOf(refusal).Level
+	return l.s.failure(l.s.node.Frozen(func(v meta.View) error {
+		if err := v.Shorten(op); err != nil {
+			return err
+		}
+		shares, err := query.SharesGone(v, op, gone)
+		if shares && mayRefuse {
+			c.Op = refusal
+		}
+		return err
+	}))
 }
 
 // refuseLarge has the client send command i in parts, if it replaces many extents. The state keeps the refusal, so that a

@@ -169,13 +169,25 @@ func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
 		if _, err := g.Join(t.Context(), objects.Target{Key: "good", Size: 3}, object.Digest{ETag: "x"}, lost.Range(0, 3)); err == nil {
 			t.Error("a copy of lost bytes has succeeded")
 		}
+		u := user{t, "B", c.Client()}
+		from, to := u.open(lost.Attr.Ino, syscall.O_RDONLY), u.open(u.find(u.find(dfs.RootIno, "b"), "good"), syscall.O_WRONLY)
+		u.want("copy_file_range of lost bytes", errorOf(from.CopyRange(t.Context(), 0, to, 0, 3)), dfs.EOPNOTSUPP)
 		g.has("good", "new")
 		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "failed")
 		c.ok(g.put("k", "new"))
 		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "done")
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
 		if err := c.restore("/b/k", snapshot); !strings.Contains(fmt.Sprint(err), "data is lost") {
 			t.Errorf("the restore of lost bytes: %v", err)
 		}
+		if _, err := c.tryPlan(&adminpb.Target{Path: []byte("/b/k")}, snapshot); !strings.Contains(fmt.Sprint(err), "data is lost") {
+			t.Errorf("the same restore again: %v", err)
+		}
+		expire := func() error {
+			return g.ByRules(&metapb.Bucket{Name: "b"}).Remove(t.Context(), objects.Removal{Key: "k", Version: object.NullVersion})[0]
+		}
+		g.refuses(expire(), object.Unmet) // it is the only readable version
+		c.ok(errors.Join(g.put("k", "newer"), expire()))
 	})
 }
 

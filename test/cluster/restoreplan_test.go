@@ -17,7 +17,13 @@ import (
 // plan returns the differences and the notes of a restore, one a line.
 func (c *Cluster) plan(target *adminpb.Target, from uint64) (text string) {
 	c.t.Helper()
-	c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+	text, err := c.tryPlan(target, from)
+	c.ok(err)
+	return text
+}
+
+func (c *Cluster) tryPlan(target *adminpb.Target, from uint64) (text string, err error) {
+	err = c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
 		stream, err := a.Diff(ctx, &adminpb.DiffRequest{Target: target, From: from, Plan: true})
 		for text = ""; err == nil; {
 			var reply *adminpb.DiffReply
@@ -31,8 +37,8 @@ func (c *Cluster) plan(target *adminpb.Target, from uint64) (text string) {
 			return nil
 		}
 		return err
-	}))
-	return text
+	})
+	return text, err
 }
 
 func (u user) mentions(text string, parts ...string) {
