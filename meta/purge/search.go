@@ -275,27 +275,25 @@ func (s *search) addSource(at visit) error {
 	if !is || old.from > s.until[at].Nanos {
 		return nil
 	}
-	if old.name == trail.Restored {
-		switch ended, err := s.endedInPlace(old); {
-		case err != nil:
-			return err
-		case ended:
-			old.to.Snapshot = math.MaxUint64
-		default: // it has lived on elsewhere after that snapshot
-			old.to = s.seenIn(old.to.Snapshot, old.ino, old.to)
-		}
+	if s.source, s.guess = true, at.guess || old.name == trail.Moved; old.name == trail.Moved {
+		s.add(old.ino, true, at.rest, old.to)
+		return nil
 	}
-	s.source, s.guess = true, at.guess || old.name == trail.Moved
-	s.add(old.ino, true, at.rest, old.to)
-	return nil
+	s.add(old.ino, true, at.rest, s.seenIn(old.to.Snapshot, old.ino, old.to))
+	// What it had after that snapshot counts too, unless it has lived on elsewhere. Even then it may have had the named file.
+	ended, moved, err := s.fateOf(old)
+	if s.guess = s.guess || moved; ended && (!moved || at.rest != "") {
+		s.add(old.ino, true, at.rest, trail.Moment{Snapshot: math.MaxUint64, Nanos: old.from})
+	}
+	return err
 }
 
-// endedInPlace reports whether the source of a restored folder was removed at the path that it has in the restored snapshot.
-func (s *search) endedInPlace(old stay) (bool, error) {
+// fateOf reports whether the source of a restored folder is gone, and whether it had left its path of the restored snapshot before.
+func (s *search) fateOf(old stay) (ended, moved bool, _ error) {
 	last, err := s.v.Latest(old.ino)
 	isGone := func(f meta.Version) bool { return f.Nlink == 0 || f.Rows.SnapshotNumber != 0 }
 	if last.Inode == nil || !isGone(last) {
-		return false, err
+		return false, false, err
 	}
 	above, err := last.Ancestors(dfs.RootIno, s.v.Latest)
 	for _, f := range append(above, last) {
@@ -304,10 +302,10 @@ func (s *search) endedInPlace(old stay) (bool, error) {
 			places = places[:len(places)-1]
 		}
 		if slices.ContainsFunc(places, func(p trail.Place) bool { return p.At.Snapshot >= old.to.Snapshot && p.At.Nanos <= old.from }) {
-			return false, err
+			return true, true, err
 		}
 	}
-	return true, err
+	return true, false, err
 }
 
 // readMoved adds the inodes whose trails have a name of a folder. Here and below, the empty name means all.

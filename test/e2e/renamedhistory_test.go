@@ -155,7 +155,9 @@ func TestPurgeReachesWhatARestoredFolderHadLater(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, `mkdir d; echo ok >d/f; dfs snapshot create good; sed -i s/ok/secret/ d/f; dfs snapshot create bad
 		rm -r d; dfs snapshot restore . --at good --yes; mv d e`,
-		"dfs purge e/f --yes; test ! -e .dfs-snapshots/bad/d/f")
+		"dfs purge e/f --yes; test ! -e .dfs-snapshots/bad/d/f",
+		"rm e/f; echo ok >e/f; dfs snapshot create again; mv e aside; sed -i s/ok/secret/ aside/f; dfs snapshot create worse; dfs snapshot restore . --at again --yes; mv e last",
+		failsWith("dfs purge last/f --yes", "aside/f")+"dfs purge last/f --yes --other-paths; test ! -e .dfs-snapshots/worse/aside/f")
 }
 
 func TestCommandsRefuseAWorkingFolderThatHasMoved(t *testing.T) {
