@@ -112,8 +112,8 @@ func (k *Keeper) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 	return &adminpb.SetTrashReply{}, nil
 }
 
-// ListTrash lists a page of a folder's trash.
-func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
+// ListTrash lists a page of a folder's trash. gone is for query.HasGone.
+func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone func(dfs.ChunkID) bool) (*adminpb.TrashReply, error) {
 	rule, ruleErr := v.TrashRuleOf(folder)
 	moved, err := query.ClosedByMove(v, folder.Real())
 	if err = cmp.Or(ruleErr, err); err != nil {
@@ -134,11 +134,15 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 					return nil, err
 				}
 			}
+			lost, err := query.HasGone(v, &attr, gone)
+			if err != nil {
+				return nil, err
+			}
 			out.Entries = append(out.Entries, &adminpb.Trashed{
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(), Replaced: e.Replaced,
 				Layout: uint32(attr.Layout), HasRules: rules != meta.FolderRules{} || attr.Flags&dfs.FlagOwnPolicy != 0,
-				ClosedByMove: e.Time.Time().UnixNano() <= max(moved, movedItself),
+				ClosedByMove: e.Time.Time().UnixNano() <= max(moved, movedItself), Lost: lost,
 			})
 		} else if err == nil && isMissed(v, &e) {
 			out.Unseen = append(out.Unseen, &adminpb.Trashed{Removed: e.Time.Sec, RemovedNanos: e.Time.Nsec, Uid: e.UID})

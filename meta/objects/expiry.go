@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 
-	"dfs"
 	"dfs/meta"
 	"dfs/meta/keys"
 	"dfs/meta/query"
@@ -42,12 +41,10 @@ func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way, id object.VersionID) erro
 	if newest.In == nil || newest.ID == id {
 		return meta.FailureOf(err)
 	}
-	_, err = query.ExtentsBelow(k.V, newest.In.Ino, func(e dfs.Extent) error {
-		if gone(e.Chunk) {
-			return object.Unmet
-		}
-		return nil
-	})
+	lost, err := query.HasGone(k.V, &newest.In.Attr, gone)
+	if lost {
+		return object.Unmet
+	}
 	return err
 }
 

@@ -283,7 +283,7 @@ func CheckNoneGone(v meta.View, top dfs.Ino, snapshot uint64, gone func(dfs.Chun
 	return meta.FailureOf(err) // the caller meets any other verdict itself
 }
 
-// SharesGone reports whether a shortened copy would share bytes of a chunk for which gone holds. That may be nil.
+// SharesGone reports whether a copy would share bytes of a chunk for which gone holds. That may be nil.
 func SharesGone(v meta.View, r *meta.CopyRange, gone func(dfs.ChunkID) bool) (bool, error) {
 	if gone == nil {
 		return false, nil
@@ -292,6 +292,19 @@ func SharesGone(v meta.View, r *meta.CopyRange, gone func(dfs.ChunkID) bool) (bo
 	if err != nil {
 		return false, meta.FailureOf(err) // the command has the verdict
 	}
-	list, _, err := source.ExtentsIn(in, r.FromOff, min(r.FromOff, dfs.FileMax)+min(r.Len, dfs.FileMax), meta.StepMax)
-	return slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }), err
+	for off, end := r.FromOff, min(r.FromOff, dfs.FileMax)+min(r.Len, dfs.FileMax); ; {
+		list, more, err := source.ExtentsIn(in, off, end, meta.StepMax)
+		if has := slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }); has || !more || err != nil {
+			return has, err
+		}
+		off = list[len(list)-1].End()
+	}
+}
+
+// HasGone is SharesGone for all bytes of a file.
+func HasGone(v meta.View, file *dfs.Attr, gone func(dfs.ChunkID) bool) (bool, error) {
+	if !file.IsFile() {
+		return false, nil
+	}
+	return SharesGone(v, &meta.CopyRange{From: file.Ino, Len: file.Size}, gone)
 }

@@ -7164,6 +7164,7 @@ type Trashed struct {
 	Layout        uint32                 `protobuf:"varint,12,opt,name=layout,proto3" json:"layout,omitempty"`
 	HasRules      bool                   `protobuf:"varint,13,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"`               // a folder with its own policy, quota, schedule, history limit or trash rule
 	ClosedByMove  bool                   `protobuf:"varint,14,opt,name=closed_by_move,json=closedByMove,proto3" json:"closed_by_move,omitempty"` // mv has taken it or its folder across a boundary, and the copy has fewer readers
+	Lost          bool                   `protobuf:"varint,15,opt,name=lost,proto3" json:"lost,omitempty"`                                       // it has bytes in a lost chunk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7292,6 +7293,13 @@ func (x *Trashed) GetHasRules() bool {
 func (x *Trashed) GetClosedByMove() bool {
 	if x != nil {
 		return x.ClosedByMove
+	}
+	return false
+}
+
+func (x *Trashed) GetLost() bool {
+	if x != nil {
+		return x.Lost
 	}
 	return false
 }
@@ -8867,7 +8875,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"last_nanos\x18\x03 \x01(\x03R\tlastNanos\x12\x16\n" +
 	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x19\n" +
-	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xe2\x02\n" +
+	"\bnoted_by\x18\x05 \x01(\rR\anotedBy\"\xf6\x02\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8884,7 +8892,8 @@ const file_admin_proto_rawDesc = "" +
 	"\breplaced\x18\v \x01(\bR\breplaced\x12\x16\n" +
 	"\x06layout\x18\f \x01(\rR\x06layout\x12\x1b\n" +
 	"\thas_rules\x18\r \x01(\bR\bhasRules\x12$\n" +
-	"\x0eclosed_by_move\x18\x0e \x01(\bR\fclosedByMove\"\x85\x01\n" +
+	"\x0eclosed_by_move\x18\x0e \x01(\bR\fclosedByMove\x12\x12\n" +
+	"\x04lost\x18\x0f \x01(\bR\x04lost\"\x85\x01\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +

@@ -15,6 +15,8 @@ import (
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // lostFiles returns what 'dfs check --lost' lists.
@@ -154,7 +156,9 @@ func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
 		c.bucketFolder(c.Client())
 		writer := c.dialNow()
 		user{t, "A", writer}.writeFile("/b/k", []byte("old"))
+		user{t, "A", writer}.writeFile("/removed", []byte("old"))
 		c.ok(writer.Close())
+		c.setTrash(dfs.RootIno, time.Hour)
 		snapshot := c.snapshot("s")
 		old := []string{"chunk-1", "chunk-2", "chunk-3"}
 		c.lose(old...)
@@ -173,6 +177,14 @@ func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
 		from, to := u.open(lost.Attr.Ino, syscall.O_RDONLY), u.open(u.find(u.find(dfs.RootIno, "b"), "good"), syscall.O_WRONLY)
 		u.want("copy_file_range of lost bytes", errorOf(from.CopyRange(t.Context(), 0, to, 0, 3)), dfs.EOPNOTSUPP)
 		g.has("good", "new")
+		u.unlink(dfs.RootIno, "removed")
+		question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}})
+		c.ok(err)
+		answer, err := u.fs.Ask(t.Context(), root, dfs.RootIno, question)
+		trash := &adminpb.TrashReply{}
+		if c.ok(errors.Join(err, proto.Unmarshal(answer, trash))); len(trash.Entries) != 1 || !trash.Entries[0].Lost {
+			t.Errorf("the trash has %v", trash.Entries)
+		}
 		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "failed")
 		c.ok(g.put("k", "new"))
 		c.jobIs(c.startTree("/", cloneOf("b", "clone")), "done")

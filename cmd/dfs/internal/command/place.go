@@ -62,7 +62,7 @@ func (g *Env) Place(ctx context.Context, path string, fromRoot bool) (*adminpb.T
 	}
 	t, err := g.Resolve(ctx, folder, false)
 	if err == nil && t.Ino.IsHidden() {
-		err = cli.Usagef("%s is in a snapshot or in the trash: name the path as it is outside of them", path)
+		err = cli.Usagef("%s is in a snapshot or in the trash: name the path as it is outside of them, or with --root if a real folder had this name", path)
 	}
 	return &adminpb.Target{Folder: uint64(t.Ino), Path: []byte(rest)}, err
 }

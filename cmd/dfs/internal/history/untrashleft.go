@@ -33,6 +33,7 @@ const (
 	newerOne  obstacle = "not restored, because another removal has newer versions: %v. Restore each by its path"
 	noRules   obstacle = "made anew, and so without their own policy, quota, schedule or trash rule: %v. Set those again"
 	movedAway obstacle = "not restored, because mv has taken them, or their folder, to a place with fewer readers: %v. Add --allow-new-readers to have them here too"
+	lostData  obstacle = "back, but with data in lost chunks: %v. See 'dfs check --lost'"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
 )
 
@@ -65,6 +66,8 @@ func (u *untrashing) sift() (failure error) {
 		if why = cmp.Or(obstacleOf(err), why); why == "" {
 			if failure = err; e.HasRules && !e.home {
 				u.leave(noRules, e.path)
+			} else if e.Lost {
+				u.leave(lostData, e.path)
 			}
 			return false
 		}
