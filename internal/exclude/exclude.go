@@ -21,6 +21,8 @@ func Parse(texts []string) (patterns [][]byte, err error) {
 	for _, text := range texts {
 		if path.IsAbs(text) || strings.HasPrefix(text, "./") {
 			text = path.Clean("/" + text)
+		} else if strings.Contains(text, "/") && strings.Contains(text, "*") {
+			return nil, fmt.Errorf("cannot exclude %q: * works only within a name, and %q matches at any depth", text, path.Base(text))
 		} else if strings.Contains(text, "/") { // for rsync, a/ is only a folder, and a/b is at any depth
 			return nil, fmt.Errorf("cannot exclude %q: write %q for one path from the top, or %q for all files and folders of that name", text, path.Clean("/"+text), path.Base(text))
 		} else if text, err = withGoClasses(text); err != nil {

@@ -68,6 +68,8 @@ type job struct {
 	mounts   mountTable
 
 	going   []string    // the last name that was counted as removed, and such folders above it
+	aside   []string    // see noteAside: the paths without the escape
+	topless bool        // the source says nothing of its top
 	mixed   bool        // a name that the source lacks has stayed
 	private bool        // a folder above the source keeps some users out, and none at or above the target does
 	keeper  uint32      // who owns the target then
@@ -161,6 +163,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Staging:   &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:      func(path string, err error) error { j.lose(path, err); return nil },
 	})
+	if err == nil {
+		err = j.checkAside(ctx)
+	}
 	if err == nil && j.policies {
 		j.manifest.add("done", owed)
 	}
@@ -206,6 +211,7 @@ func (j *job) source(from origin) tree.Source {
 			}
 			err := sink(ctx, &e.Record)
 			if e.Kind == tree.Put && err == nil {
+				j.noteAside(e)
 				j.advance(func(p *transfer.Progress) { p.Done.Files++; p.Done.Bytes += e.Size - e.reached })
 			}
 			return err

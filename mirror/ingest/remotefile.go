@@ -126,15 +126,7 @@ func (f *remoteFile) chooseRights(ctx context.Context) (err error) {
 		if kind == dfs.TypeFile {
 			e.Mode &^= 0o6000 // other bytes must not inherit privileges
 		}
-		names, err := f.fs.ListXattr(ctx, root, old.Ino)
-		for _, name := range names {
-			if err == nil && name != dfs.XattrCapability && (e.in == nil || !strings.HasPrefix(name, object.XattrPrefix)) {
-				x := tree.Xattr{Name: name}
-				x.Value, err = f.fs.GetXattr(ctx, root, old.Ino, name)
-				e.Xattrs = append(e.Xattrs, x)
-			}
-		}
-		return err
+		return f.keepXattrs(ctx, e, old.Ino)
 	}
 	in := cmp.Or(e.in, e) // a dry run does not create the top
 	e.Inode = tree.Inode{Mode: kind | in.Mode&bits, UID: in.UID, GID: in.GID, Mtime: dfs.TimeOf(time.Now())}

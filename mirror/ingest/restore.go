@@ -128,6 +128,9 @@ func (b *backup) open(ctx context.Context) error {
 	if b.sourceID = b.snapshot.ID.String() + string(b.Only); byDFS { // else the IDs only count its names
 		b.sourceID, b.ownIDs = b.snapshot.Host, b.snapshot.Host == restic.HostOf(uint64(b.fs.ClusterMap().Cluster))
 	}
+	if b.topless = !byDFS && path.Clean("/"+string(b.Only)) == "/"; b.topless {
+		b.note("restic does not record who could enter the top, so a new target is private, and any other keeps its permissions")
+	}
 	given := b.Exclude
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)
@@ -235,6 +238,13 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 	return b.repo.Read(b.snapshot, string(b.Only))(ctx, func(_ context.Context, r *tree.Record) error {
 		e := b.newEntry(in, r.Kind, r.Name)
 		e.Inode, e.Data, e.Settings, e.file = r.Inode, r.Data, r.Settings, storedFile{r.Content}
+		e.sparse = true // a blob has its holes as zeros
+		if in == nil && b.topless && len(b.missing) == 0 {
+			e.Mode, e.UID, e.GID, e.Protections = b.top.Mode, b.top.UID, b.top.GID, b.top.Flags&access.Protections
+			if err := b.keepXattrs(ctx, e, b.top.Ino); err != nil {
+				return err
+			}
+		}
 		if r.Kind == tree.Enter && r.ID != 0 {
 			e.identity = fmt.Sprint(r.ID)
 		}

@@ -14,7 +14,9 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/transfer"
 	"dfs/mirror/folder"
+	"dfs/mirror/tree"
 	"dfs/mirror/verify"
+	"dfs/object"
 )
 
 // findTarget follows no symlink, because any user may have put one there.
@@ -61,7 +63,7 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
 			owner, mode = root, 0o700
 			j.note("created the folder %q above the target, for root only", j.missing[0])
-		} else if len(j.Only) > 0 || j.private && len(j.missing) == 1 { // nor whom the folders above the source do
+		} else if len(j.Only) > 0 || j.topless || j.private && len(j.missing) == 1 { // nor whom the folders above the source do
 			mode = 0o700
 		}
 		j.madeTop = true
@@ -89,6 +91,54 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 			return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
 		}
 		e.recreated = j.Delete && !j.NewReaders && len(j.Password) == 0 && e.old.IsDir() && j.kinship(e, &e.old) == another
+	}
+	return nil
+}
+
+// keepXattrs gives an entry those of an inode of the target, except the ones that describe its old bytes.
+func (j *job) keepXattrs(ctx context.Context, e *entry, old dfs.Ino) error {
+	names, err := j.fs.ListXattr(ctx, root, old)
+	for _, name := range names {
+		if err == nil && name != dfs.XattrCapability && (e.in == nil || !strings.HasPrefix(name, object.XattrPrefix)) {
+			x := tree.Xattr{Name: name}
+			x.Value, err = j.fs.GetXattr(ctx, root, old, name)
+			e.Xattrs = append(e.Xattrs, x)
+		}
+	}
+	return err
+}
+
+// noteAside remembers an object whose name is escaped because a folder had its key.
+func (j *job) noteAside(e *entry) {
+	if e.Type() != dfs.TypeFile || !object.IsEscaped(e.Name) {
+		return
+	}
+	long := ""
+	for _, x := range e.Xattrs {
+		if x.Name == object.ReplacedXattr { // it is no object at the source either
+			return
+		} else if x.Name == object.LongXattr {
+			long = string(x.Value)
+		}
+	}
+	if part, ok := object.PartOf(e.Name, dfs.TypeFile, long); ok && object.Name(part) != e.Name {
+		j.aside = append(j.aside, path.Join(e.in.path(), part))
+	}
+}
+
+// checkAside names those beside which the target has a file with the same key. That hides them from S3, or has the leader remove them.
+func (j *job) checkAside(ctx context.Context) error {
+	for _, plain := range j.aside {
+		var a dfs.Attr
+		ino, err := j.find(ctx, j.top.Ino, plain)
+		if ino != 0 {
+			a, err = j.fs.GetAttr(ctx, ino)
+		}
+		if dir, name := path.Split(plain); err != nil {
+			return err
+		} else if a.IsFile() {
+			j.lose(dir+object.Escaped(name), fmt.Errorf("the file %q has its S3 key, and hides or replaces it: rename that file, and run this again", name))
+		}
 	}
 	return nil
 }

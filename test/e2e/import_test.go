@@ -86,3 +86,14 @@ func TestImportGivesNoNewReaders(t *testing.T) {
 		env+"dfs snapshot create s; "+failsWith("dfs import from/.dfs-snapshots/s copy", "dfs clone")+"test ! -e copy",
 		env+"dfs import from box; chmod 700 box/d; echo secret >box/d/g; rm box/d/*; "+failsWith("dfs import from box", "old versions")+"test $(stat -c %a box/d) = 700")
 }
+
+func TestRestoreOfABackupByRestic(t *testing.T) {
+	h := newHistory(t)
+	must(t, buildMirror())
+	env := "export S=" + t.TempDir() + " RESTIC_REPOSITORY=" + t.TempDir() + " DFS_MANIFEST=" + t.TempDir() + " RESTIC_PASSWORD_FILE=$PWD/pw; "
+	const restore = "dfs backup restore --yes $RESTIC_REPOSITORY "
+	h.run(0, env+`echo pw >pw; cd $S; echo x >.s3-f-k; for i in 0 1 2; do echo x | dd of=sparse bs=1M seek=$i; done
+		restic --no-cache init; restic --no-cache backup .`,
+		env+restore+"new; cmp $S/sparse new/sparse; test $(stat -c %a new) = 700 -a $(stat -c %b new/sparse) -le 24",
+		env+"install -d -m2770 -o7 old; setfacl -dm u:9:r old; touch old/k; getfacl old >was; "+failsWith(restore+"old", "has its S3 key")+"getfacl old | cmp - was")
+}
