@@ -29,7 +29,12 @@ func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
 	if !ok || k == nil {
 		return nil, err
 	} else if in.IsDir() {
-		return nil, k.LeaveFolder(tx.t, in, dir, tx.c.Time)
+		moved, err := tx.takeMoved(in, "")
+		if moved != 0 { // its versions stay behind, where neither its new parents nor a later chmod would guard them
+			in = &row.Inode{Attr: in.Attr}
+			in.Mode, in.Flags = in.Mode&^0o077, in.Flags&^dfs.FlagAccessACL
+		}
+		return nil, cmp.Or(err, k.LeaveFolder(tx.t, in, dir, tx.c.Time))
 	}
 	tx.vacated = append(tx.vacated, vacated{k, dir, part})
 	return k, nil

@@ -45,10 +45,17 @@ func (tx *tx) followsMoves() bool {
 }
 
 // expectCopy notes a rename that fails with EXDEV. No other refused operation writes rows.
-func (tx *tx) expectCopy(source, dir *row.Inode, name string) error {
-	if !tx.followsMoves() {
-		return nil
+func (tx *tx) expectCopy(source, dir *row.Inode, name string) (err error) {
+	if source.IsDir() && source.S3.Versions.Bucket != 0 { // for vacate
+		err = tx.putMoveNote(source, source, "")
 	}
+	if !tx.followsMoves() {
+		return err
+	}
+	return cmp.Or(err, tx.putMoveNote(source, dir, name))
+}
+
+func (tx *tx) putMoveNote(source, dir *row.Inode, name string) error {
 	e, prefix, err := tx.moveNote(dir, name)
 	e.Revision, e.Value = e.Revision+1, binary.BigEndian.AppendUint64(prefix, uint64(source.Ino))
 	if err != nil {

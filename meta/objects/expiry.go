@@ -31,9 +31,9 @@ func (b *batch) holdRules(ctx context.Context) error {
 	})
 }
 
-// mayExpire keeps the old versions of an object that has lost data. One of them may be its last readable state.
+// mayExpire keeps the old versions of an object whose data cannot be read. One of them may be its last readable state.
 func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way, id object.VersionID) error {
-	gone := b.term.Gone()
+	gone := b.term.Unreadable()
 	if gone == nil {
 		return nil
 	}

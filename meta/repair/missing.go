@@ -178,6 +178,21 @@ func (kp *Keeper) Gone() func(dfs.ChunkID) bool {
 	}
 }
 
+// Unreadable is Gone for those who delete. It also holds for chunks whose servers are down, and for all until a new leader knows better.
+func (kp *Keeper) Unreadable() func(dfs.ChunkID) bool {
+	x := kp.chunks
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(x.lost) == 0 && x.m != nil {
+		return nil
+	}
+	return func(id dfs.ChunkID) bool {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return x.m == nil || x.missing[id].spare < 0
+	}
+}
+
 // lostGroups returns the number of unreadable chunks, by group.
 func (x *chunkIndex) lostGroups() map[dfs.PG]int {
 	x.mu.Lock()

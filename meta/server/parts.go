@@ -25,9 +25,9 @@ func (l *leadership) addParts() {
 	s := l.s
 	l.duties = &duty.Term{Term: l.Term, Leases: l.leases, Config: duty.Config{
 		Now: s.cfg.Now, Full: s.space.full.Load, Suspect: l.suspect, Audit: audited{s}.audit, RecallUnsent: l.recallUnsent,
-		Reap:      func() { l.reapNow(false) },
-		ReapFor:   l.reapFor,
-		Gone:      l.keeper.Gone,
+		Reap:    func() { l.reapNow(false) },
+		ReapFor: l.reapFor,
+		Gone:    l.keeper.Gone, Unreadable: l.keeper.Unreadable,
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
 	l.areas = area.New(l.duties, func(v meta.View, area dfs.Ino) (bool, error) {

@@ -58,7 +58,10 @@ func (k *Key) rightsOf(dir *row.Inode) (_ row.FolderNote, err error) {
 		err = cmp.Or(err, failure)
 		return string(b)
 	}
-	n := row.FolderNote{Mode: dir.Mode, UID: dir.UID, GID: dir.GID, ACL: acl(dfs.XattrAccessACL), DefaultACL: acl(dfs.XattrDefaultACL)}
+	n := row.FolderNote{Mode: dir.Mode, UID: dir.UID, GID: dir.GID, DefaultACL: acl(dfs.XattrDefaultACL)}
+	if dir.Flags&dfs.FlagAccessACL != 0 {
+		n.ACL = acl(dfs.XattrAccessACL)
+	}
 	return n, err
 }
 

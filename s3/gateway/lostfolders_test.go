@@ -177,3 +177,16 @@ func TestLaterFolderTakesNoFileFromItsOwnerOrTeam(t *testing.T) {
 	has(t, bob, "box/team/k", text)
 	refused(t, errOf(eve.Get("box/team/k")), "AccessDenied")
 }
+
+func TestMovedFolderLeavesItsVersionsPrivate(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	eve := s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".")
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.Mkdir("box/private", 0o700), s.root.Put("box/moved/k", nil), s.root.Put("box/removed/k", nil))
+	refused(t, s.tree.Rename("box/moved", "box/private/moved"), dfs.EXDEV.Error())
+	for _, name := range []string{"moved/k", "moved", "removed/k", "removed"} {
+		must(t, s.tree.Remove("box/"+name))
+	}
+	shows(t, eve, "box?versions", "Key", "removed/k removed/k")
+	shows(t, s.root, "box?versions&prefix=moved", "Key", "moved/k moved/k")
+}

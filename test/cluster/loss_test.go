@@ -199,6 +199,11 @@ func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
 			return g.ByRules(&metapb.Bucket{Name: "b"}).Remove(t.Context(), objects.Removal{Key: "k", Version: object.NullVersion})[0]
 		}
 		g.refuses(expire(), object.Unmet) // it is the only readable version
+		c.Kill("chunk-4")
+		time.Sleep(time.Minute)
+		g.refuses(expire(), object.Unmet)
+		c.Restart("chunk-4")
+		time.Sleep(time.Minute)
 		c.ok(errors.Join(g.put("k", "newer"), expire()))
 	})
 }
