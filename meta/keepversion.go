@@ -223,7 +223,10 @@ func (tx *tx) keepLabels(in *row.Inode, name string) error {
 func (tx *tx) enterVersions(in, dir *row.Inode) (err error) {
 	versions.Enter(in, dir)
 	switch tx.c.Op.(type) {
+	case *Unpublish:
+		in.NoteNewKey(tx.c.Time)
 	case *Rename, *Link, *Untrash:
+		in.NoteNewKey(tx.c.Time)
 		var needs bool
 		if needs, err = versions.NeedsID(tx.t, in, dir, tx.movesSpare()); needs {
 			in.S3.Versions.ID = tx.newVersionID(in)

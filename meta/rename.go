@@ -41,7 +41,9 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	if r.source == r.target {
 		return tx.attr(r.source), nil // two names of one inode: rename(2) does nothing
 	}
-	if err := r.allowed(); err == dfs.EXDEV && o.Flags&dfs.RenameExchange == 0 {
+	if err := r.allowed(); err == dfs.EXDEV && r.source.S3.Versions.Rule != nil {
+		return Reply{}, dfs.EBUSY // mv would empty the bucket, and then fail to remove it
+	} else if err == dfs.EXDEV && o.Flags&dfs.RenameExchange == 0 {
 		if !r.source.IsDir() { // mv will copy it, and take its name away
 			err = cmp.Or(tx.noteMove(r.source, r.from, o.Name, r.from, o.Name), tx.expectOverwrite(r.from, o.Name, o), err)
 		}

@@ -134,7 +134,7 @@ type Object struct {
 
 	Version object.VersionID // 0: the bucket has no versions
 	Old     bool             // it is not the current one
-	MovedAt int64            // the last second in which one of its folders was renamed
+	MovedAt int64            // the last second in which it, or one of its folders, was renamed
 	Lock    *metapb.ObjectLock
 
 	extents []dfs.Extent

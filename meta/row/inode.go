@@ -210,7 +210,7 @@ type Inode struct {
 	Held      bool    // it is in the trash, and counts for quotas because a program may have it open
 	Hides     bool    // a folder that closes a removed one below it; see markHiding
 	Descent   Descent // of a folder that a restore has made
-	MovedAt   int64   // the second of a folder's last rename, from which its files have had their keys
+	MovedAt   int64   // the second from which an object, or the files of a renamed folder, have had their keys
 	S3        objectMarks
 	Backlinks []Backlink
 
@@ -436,4 +436,11 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 // NewBytes notes that the command changes the bytes or the size of a file. No ETag outlives them.
 func (in *Inode) NewBytes() {
 	in.Written, in.S3.Digest, in.Edited = 0, object.Digest{}, in.Edited || in.S3.Digest.ETag != ""
+}
+
+// NoteNewKey restarts the age of an object that gets a name. Other files age by their ctime: see object.Since.
+func (in *Inode) NoteNewKey(now dfs.Time) {
+	if in.IsFile() && (in.S3.Digest.ETag != "" || in.S3.DigestRow) {
+		in.MovedAt = now.Sec
+	}
 }

@@ -189,4 +189,6 @@ func TestMovedFolderLeavesItsVersionsPrivate(t *testing.T) {
 	}
 	shows(t, eve, "box?versions", "Key", "removed/k removed/k")
 	shows(t, s.root, "box?versions&prefix=moved", "Key", "moved/k moved/k")
+	must(t, s.root.Put("other", nil), s.root.Put("other?versioning", versioningOf("Enabled")))
+	refused(t, s.tree.Rename("box", "other/box"), dfs.EBUSY.Error())
 }

@@ -519,18 +519,18 @@ func TestSecretsOutliveTheAuthorityAndReachOnlyGateways(t *testing.T) {
 
 func TestObjectsOfAMovedFolderBeginToAgeAnew(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
-		c.ok(cmp.Or(g.put("keep/d/k", "x"), g.put("stays/k", "x")))
+		c.ok(cmp.Or(g.put("keep/d/k", "x"), g.put("stays/k", "x"), g.put("stays/old", "x")))
 		time.Sleep(time.Minute)
 		moved := time.Now().Unix()
-		c.ok(tree.Rename("keep", "moved"))
-		for prefix, keys := range map[string]int{"": 2, "moved/d/": 1} {
+		c.ok(cmp.Or(tree.Rename("keep", "moved"), tree.Rename("stays/old", "stays/new")))
+		for prefix, keys := range map[string]int{"": 3, "moved/d/": 1} {
 			page, err := g.List(t.Context(), objects.Query{Prefix: prefix, Limit: 10, Ages: true})
 			if c.ok(err); len(page.Keys) != keys {
 				t.Errorf("%q has %v", prefix, page.Keys)
 			}
 			for _, k := range page.Keys {
 				o, err := g.Find(t.Context(), k.Key, false)
-				if c.ok(err); (k.Since >= moved) != (k.Key == "moved/d/k") || (o.MovedAt >= moved) != (k.Since >= moved) {
+				if c.ok(err); (k.Since >= moved) != (k.Key != "stays/k") || (o.MovedAt >= moved) != (k.Since >= moved) {
 					t.Errorf("%s ages since %d and %d, and the move was at %d", k.Key, k.Since, o.MovedAt, moved)
 				}
 			}
