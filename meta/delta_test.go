@@ -261,6 +261,12 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 	one, _ := dfs.Copies(1)
 	h.do(&SetPolicy{Ino: small, Layout: one})
 	expect("a policy that a subfolder does not follow", 6, 150)
+	for _, set := range []string{"links", "more links"} {
+		for i := range 500 {
+			h.do(&Link{Ino: files[0], Parent: dfs.RootIno, Name: fmt.Sprint(set, i)})
+		}
+		expect(set, map[string]int{"links": 507, "more links": 502}[set], 10**deltaFiles+20_000) // so many names need one walk
+	}
 }
 
 func TestDeltaCallsTooDeepAFolderUnknown(t *testing.T) {

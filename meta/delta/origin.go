@@ -44,9 +44,28 @@ func (w *walker) findOrigin(c *mirrorpb.Change, f *folder, e *entry, was, in *ro
 	return was, nil
 }
 
-// formerName picks a name that an inode has in one view, if it can one that the other view lacks. The path is empty if the caller
+// former is a result of pickFormer.
+type former struct {
+	at     named
+	path   string
+	origin mirrorpb.Change_Origin
+}
+
+// formerName is pickFormer, once a page for a file with many names. Each of its new names asks, and each answer reads all old ones.
+func (w *walker) formerName(v, other meta.View, in, twin *row.Inode) (_ named, path string, _ mirrorpb.Change_Origin, err error) {
+	key := version{v.SnapshotNumber, in.Ino}
+	f, known := w.formers[key]
+	if !known {
+		if f.at, f.path, f.origin, err = w.pickFormer(v, other, in, twin); err == nil && in.Nlink > 1 {
+			w.formers[key] = f
+		}
+	}
+	return f.at, f.path, f.origin, err
+}
+
+// pickFormer picks a name that an inode has in one view, if it can one that the other view lacks. The path is empty if the caller
 // sees none. twin is the inode in the other view.
-func (w *walker) formerName(v, other meta.View, in, twin *row.Inode) (at named, path string, origin mirrorpb.Change_Origin, err error) {
+func (w *walker) pickFormer(v, other meta.View, in, twin *row.Inode) (at named, path string, origin mirrorpb.Change_Origin, err error) {
 	if !in.IsDir() && in.Nlink == 1 && in.Change == twin.Change { // its folder has come into the tree, or has left it
 		return at, "", 0, nil
 	}

@@ -57,7 +57,7 @@ type Limits struct {
 // Page returns the changes after a request's cursor. It fails with ESTALE if a snapshot is gone, with ENOENT if To lacks the top, and
 // with meta.ErrLeftOut if a snapshot has left the top out. If From lacks the top, all is new.
 func (p *Pair) Page(now meta.View, who Caller, req *mirrorpb.DeltaRequest, limits Limits) (*mirrorpb.DeltaReply, error) {
-	w := &walker{Pair: p, now: now, cred: who.Cred, req: req, limits: limits, paths: map[version]string{}, out: &mirrorpb.DeltaReply{}}
+	w := &walker{Pair: p, now: now, cred: who.Cred, req: req, limits: limits, paths: map[version]string{}, formers: map[version]former{}, out: &mirrorpb.DeltaReply{}}
 	top := &folder{}
 	var err, fromErr error
 	var shown dfs.Ino

@@ -32,6 +32,7 @@ type walker struct {
 	req           *mirrorpb.DeltaRequest
 	limits        Limits
 	paths         map[version]string // of folders: see pathOf
+	formers       map[version]former
 
 	out           *mirrorpb.DeltaReply
 	bytes, looked int
