@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
+	"math"
 	"sync"
 	"time"
 
@@ -67,28 +67,10 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 	if proto.Unmarshal(question, req) != nil || req.Content {
 		return nil, dfs.EINVAL
 	} else if req.OnlyTorn {
-		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder)
+		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, math.MaxUint64, false)
 	}
 	req.Top, cred.Checked = uint64(folder), false
 	return l.deltas.page(ctx, delta.Caller{Within: rpc.Identity(ctx).Area, Cred: cred}, req, userPage)
-}
-
-// checkNotTorn fails with EBUSY for a folder in a mirror that has half a round.
-func (l *Leader) checkNotTorn(ctx context.Context, folder dfs.Ino) error {
-	torn := slices.DeleteFunc(slices.Collect(maps.Values(l.all())), func(c *mirrorpb.Copy) bool { return c.Kind != mirrorpb.Copy_MIRROR || !c.State.Torn })
-	return l.term.Group().Read(ctx, func(v meta.View) error {
-		a, err := v.GetAttr(folder)
-		for i := 0; err == nil && i < len(torn); i++ {
-			inside := dfs.Ino(torn[i].Folder) == dfs.RootIno
-			if !inside {
-				inside, err = v.Inside(dfs.Ino(torn[i].Folder), &a)
-			}
-			if inside {
-				return dfs.EBUSY
-			}
-		}
-		return err
-	})
 }
 
 func (d *deltas) page(ctx context.Context, who delta.Caller, req *mirrorpb.DeltaRequest, limits delta.Limits) (reply *mirrorpb.DeltaReply, err error) {

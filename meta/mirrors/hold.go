@@ -162,12 +162,12 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s
 			inside = !exclude.Matches(c.Plan.Exclude, p)
 		}
 		switch around := contains(at.path, f.path); {
-		case (inside || around) && (m.State.Torn || m.State.Snapshot >= s.Number):
+		case (inside || around) && mayBeTorn(m, s.Number):
 			return refusef("the mirror %q is in the middle of a round: wait for its end, or --exclude it", at.path)
-		case !around || m.State.Rejoining: // which still has its own files
+		case !around && !inside || m.State.Rejoining: // which still has its own files
 		case m.State.FreshNanos == 0:
-			return refusef("the mirror %q has no whole copy of its source yet", at.path)
-		default:
+			return refusef("the mirror %q has no whole copy of its source yet: wait for its first round, or --exclude it", at.path)
+		case around:
 			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, 0), l.isLate(m)
 			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
 		}

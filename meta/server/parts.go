@@ -39,7 +39,12 @@ func (l *leadership) addParts() {
 		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper, Copies: func() history.Copies { return l.mirrors },
 		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,
 	})
-	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})
+	l.trees = trees.New(l.duties, trees.Config{
+		History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob,
+		Whole: func(ctx context.Context, top dfs.Ino, snapshot uint64) error {
+			return l.mirrors.CheckWhole(ctx, top, snapshot)
+		},
+	})
 	defrag := rewrite.DefragConfig{
 		Scatter: &s.scatter, RestAfter: s.cfg.RestAfter, Yields: func() bool { return l.keeper.State().Bytes > 0 || l.history.RootIsShort() },
 	}

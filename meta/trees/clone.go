@@ -147,6 +147,9 @@ func (c *cloning) readSource(ctx context.Context, of dfs.Ino) (snapshot uint64, 
 			return 0, fmt.Errorf("a snapshot of the source: %w", err)
 		}
 		snapshot = s.Number
+		if err := c.t.cfg.Whole(ctx, c.job.Source, snapshot); err != nil {
+			return 0, err
+		}
 	}
 	return snapshot, c.t.walk(ctx, func(v meta.View) (err error) {
 		if c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err); err != nil {

@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/client"
@@ -210,5 +212,26 @@ func TestRejoinAsksBeforeItOpensAFolder(t *testing.T) {
 		source.fails(back, `"closed" get back readers`)
 		source.order(back, mirrorpb.ControlRequest_ACCEPT)
 		source.has(source.now(back).Snapshot, target.tree(0))
+	})
+}
+
+func TestNoCloneOrImportTakesHalfARound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		question := must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{OnlyTorn: true}))}}))
+		target.now(target.follow(source, false, 100<<10))
+		must(target.fs.Ask(ctx, root, dfs.Ino(target.top), question))
+		source.write("slow", 8<<20)
+		target.order(id, mirrorpb.ControlRequest_NOW)
+		target.await(id, "half a round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
+		if _, err := target.fs.Ask(ctx, root, dfs.Ino(target.top), question); !errors.Is(err, dfs.EBUSY) {
+			t.Errorf("an import hears %v", err)
+		}
+		req := &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: 1, Source: []byte("/top"), Folder: []byte("/"), Name: []byte("clone")}
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req))
+		time.Sleep(5 * time.Second)
+		if reply, err := callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req); !strings.Contains(fmt.Sprint(reply, err), "middle of a round") {
+			t.Errorf("the clone: %v, %v", reply, err)
+		}
 	})
 }

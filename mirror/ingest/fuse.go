@@ -52,7 +52,7 @@ func (j *job) checkFUSE(dir *localFile) error {
 	case dfs.Ino(e.ID).InSnapshot():
 		return cli.Refusedf("a snapshot of dfs hides some folders and rights from programs: import a 'dfs clone' of it, or use 'dfs mirror'")
 	case inTornMirror(dir.fd):
-		return cli.Refusedf("this mirror is in the middle of a round, so its files are half old and half new: import a 'dfs clone' of it")
+		return cli.Refusedf("this mirror is in the middle of a round, so its files are half old and half new: import a 'dfs clone' of its .dfs-snapshots/@latest")
 	}
 	return nil
 }
