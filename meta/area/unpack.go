@@ -125,6 +125,9 @@ func (u *unpacking) moveShared(ctx context.Context, chunks []dfs.ChunkID) (rest 
 			delete(partial, r)
 		}
 	}
+	if err == nil && len(partial) > 0 {
+		err = u.dropPadded(ctx, pieces, partial)
+	}
 	for _, batch := range repair.Batches(slices.DeleteFunc(pieces, func(p repair.Piece) bool { return partial[repair.RecordOf(p.Extent)] == 0 })) {
 		if err == nil {
 			err = u.write(func(mover repair.Mover) error { return repair.MoveTogether(ctx, u.k.group, mover.CopyBytes, batch) })
@@ -135,6 +138,19 @@ func (u *unpacking) moveShared(ctx context.Context, chunks []dfs.ChunkID) (rest 
 	}
 	// The move leaves out the rows that programs have changed meanwhile.
 	return rest, u.copyEach(ctx, func(_ meta.View, e dfs.Extent) (bool, error) { return partial[repair.RecordOf(e)] > 0, nil })
+}
+
+// dropPadded takes the records from partial of which the pieces lack only padding.
+func (u *unpacking) dropPadded(ctx context.Context, pieces []repair.Piece, partial map[repair.Record]uint32) error {
+	list, padded := make([]dfs.FileExtent, len(pieces)), repair.Padded{}
+	for i := range pieces {
+		list[i].Extent = pieces[i].Extent
+	}
+	return u.write(func(mover repair.Mover) error {
+		padded.Sift(ctx, mover, list)
+		maps.DeleteFunc(partial, func(r repair.Record, _ uint32) bool { return padded[r] })
+		return nil
+	})
 }
 
 // eachRow lists the present rows of the files.

@@ -25,7 +25,7 @@ type cloning struct {
 	t       *Jobs
 	job     *meta.TreeJob
 	planned query.ClonePlan
-	padded  map[repair.Record]bool // records that have nothing but bytes of the clone and zeros
+	padded  repair.Padded
 }
 
 func (c *cloning) run(ctx context.Context) (err error) {
@@ -254,7 +254,7 @@ func (c *cloning) eachForeign(ctx context.Context, fn func(repair.Mover, []dfs.F
 		if err != nil {
 			return fmt.Errorf("cannot look at the bytes of small files yet: %s", err.Error()) // no verdict
 		}
-		if list = c.withoutPadded(ctx, mover, list); len(list) > 0 {
+		if list = c.padded.Sift(ctx, mover, list); len(list) > 0 {
 			err = fn(mover, list)
 		}
 	}

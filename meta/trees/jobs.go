@@ -19,6 +19,7 @@ import (
 	"dfs/meta/history"
 	"dfs/meta/lease"
 	"dfs/meta/quota"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 )
 
@@ -170,7 +171,7 @@ func (t *Jobs) attempt(ctx context.Context, id uint64, r *treeRun) (ended bool, 
 	if j.Kind == meta.JobRemove {
 		err = (&pruning{t: t, job: j}).run(ctx)
 	} else {
-		err = (&cloning{t: t, job: j}).run(ctx)
+		err = (&cloning{padded: repair.Padded{}, t: t, job: j}).run(ctx)
 	}
 	if errno, _ := duty.Verdict(err); j.Stop == 0 && (errno != 0 || status.Code(err) == codes.FailedPrecondition) {
 		err = t.stop(ctx, &meta.StopTreeJob{Job: id, State: meta.JobFailed, Error: duty.CutText(status.Convert(err).Message())})

@@ -178,3 +178,18 @@ func TestClonesAcrossABorderStayShared(t *testing.T) {
 		c.sound()
 	})
 }
+
+func TestQuotaOnACloneKeepsItsSmallFilesShared(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		dir := u.mkdir(dfs.RootIno, "a")
+		for i := range 10 {
+			u.save(dir, fmt.Sprint(i), content(1, 4000), false)
+		}
+		c.jobIs(c.startTree("/", cloneOf("/a", "b")), "done")
+		c.ok(c.tryQuota(u.find(dfs.RootIno, "b")))
+		a, b := c.where("/a/5")[0], c.where("/b/5")[0]
+		is(u, "they share their record", a.Chunk == b.Chunk && a.Record == b.Record, true)
+		c.sound()
+	})
+}

@@ -1,4 +1,4 @@
-package trees
+package repair
 
 import (
 	"context"
@@ -7,25 +7,27 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
-	"dfs/meta/repair"
 )
 
 // A mount aligns the files in a record, and fills the gaps with zeros. By the rows alone such a gap could as well be a removed
-// file, so a clone reads it. That is far cheaper than a rewrite, after which the new records would have gaps again.
+// file, so a clone or a new area reads it. That is far cheaper than a rewrite, after which the new records would have gaps again.
 
 // paddingAtOnce is how many records are read at the same time.
 const paddingAtOnce = 16
 
-// withoutPadded takes those records out of a result of query.ForeignExtents whose other bytes are only padding.
-func (c *cloning) withoutPadded(ctx context.Context, mover repair.Mover, list []dfs.FileExtent) []dfs.FileExtent {
+// Padded has the records that are known to have nothing but the bytes of some files, and zeros.
+type Padded map[Record]bool
+
+// Sift takes those records out of a list whose other bytes are only padding. The list is in the order of records and starts.
+func (p Padded) Sift(ctx context.Context, mover Mover, list []dfs.FileExtent) []dfs.FileExtent {
 	var reads errgroup.Group
 	reads.SetLimit(paddingAtOnce)
 	blank := make([]bool, len(list)) // by the first extent of each record
 	for from, to := 0, 0; from < len(list); from = to {
-		for to < len(list) && repair.RecordOf(list[to].Extent) == repair.RecordOf(list[from].Extent) {
+		for to < len(list) && RecordOf(list[to].Extent) == RecordOf(list[from].Extent) {
 			to++
 		}
-		if gaps, is := paddingOf(list[from:to]), &blank[from]; gaps != nil && !c.padded[repair.RecordOf(list[from].Extent)] {
+		if gaps, is := paddingOf(list[from:to]), &blank[from]; gaps != nil && !p[RecordOf(list[from].Extent)] {
 			reads.Go(func() error {
 				*is = mover.AreZeros(ctx, gaps)
 				return nil
@@ -33,15 +35,12 @@ func (c *cloning) withoutPadded(ctx context.Context, mover repair.Mover, list []
 		}
 	}
 	_ = reads.Wait() // a record that cannot be read stays in the list
-	if c.padded == nil {
-		c.padded = map[repair.Record]bool{}
-	}
 	for i, is := range blank {
 		if is {
-			c.padded[repair.RecordOf(list[i].Extent)] = true
+			p[RecordOf(list[i].Extent)] = true
 		}
 	}
-	return slices.DeleteFunc(list, func(e dfs.FileExtent) bool { return c.padded[repair.RecordOf(e.Extent)] })
+	return slices.DeleteFunc(list, func(e dfs.FileExtent) bool { return p[RecordOf(e.Extent)] })
 }
 
 // paddingOf returns the gaps between the sorted extents of one record, or nil if one of them cannot be padding.
