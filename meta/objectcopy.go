@@ -62,6 +62,16 @@ func (r *KeyReader) Digest(in *row.Inode) (object.Digest, error) {
 	return d, err
 }
 
+// voidSkipped keeps the digest, tags and ACL of another object from counting for data that rsync has not replaced.
+func (tx *tx) voidSkipped(in *row.Inode, o *SetXattr) error {
+	if o.Name != object.DigestXattr || tx.memo.level < TrustLevel || int(in.XattrBytes)+len(o.Name+editedXattr)+2 > dfs.XattrMax {
+		return nil
+	} else if has, err := (&KeyReader{V: tx.v}).Digest(in); !object.ShowsSkip(string(o.Value), &in.Attr, has) {
+		return err
+	}
+	return tx.putXattr(in, editedXattr, []byte(object.QuickStamp(&in.Attr)))
+}
+
 // setMark follows a change of an extended attribute. A removed one has no value.
 func (tx *tx) setMark(in *row.Inode, name, value string) error {
 	switch {

@@ -96,7 +96,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if isACL {
 		err = o.setACL(tx, in, list)
 	} else {
-		err = cmp.Or(tx.keepLabels(in, o.Name), tx.putXattr(in, o.Name, o.Value), tx.setMark(in, o.Name, string(o.Value)))
+		err = cmp.Or(tx.keepLabels(in, o.Name), tx.voidSkipped(in, o), tx.putXattr(in, o.Name, o.Value), tx.setMark(in, o.Name, string(o.Value)))
 	}
 	if err != nil {
 		return Reply{}, err

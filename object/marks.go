@@ -52,3 +52,11 @@ func IsLongPart(value string, folder bool) bool {
 	_, rest := Cut(value)
 	return rest == "" && len(value) <= UploadKeyMax && IsText(value) && IsFolder(value) == folder && IsHashed(Escaped(value))
 }
+
+// ShowsSkip reports whether a new value of DigestXattr is from other data with the same QuickStamp as a file that has a digest.
+// rsync has then taken the two for equal, and copies only the attributes.
+func ShowsSkip(value string, a *dfs.Attr, has Digest) bool {
+	fields := strings.Fields(value)
+	return a.IsFile() && has.ETag != "" && strings.HasPrefix(value, QuickStamp(a)+".") && len(fields) > 2 &&
+		fields[2] != has.ETag && strings.Contains(fields[2], "-") == strings.Contains(has.ETag, "-")
+}

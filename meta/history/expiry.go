@@ -12,6 +12,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/guard"
 	"dfs/meta/purge"
+	"dfs/meta/query"
 )
 
 // scanPause bounds the cost of entries that a step of the clock holds back: a scan takes at most this part of the time.
@@ -42,7 +43,7 @@ func (k *Keeper) freeDue(v meta.View, c guard.Calendar) (scanned time.Duration, 
 		return k.freeTrash(k.ctx, page)
 	}
 	began, future, held := time.Now(), c.HasFuture(), 0
-	readErr := v.EachTrashed(func(t meta.Trashed) bool { // in the order of Due
+	readErr := query.EachTrashed(v, func(t meta.Trashed) bool { // in the order of Due
 		if int64(c.Age(time.Unix(t.Time.Sec, 0))/time.Second) <= t.Due-t.Time.Sec {
 			held++
 			return (future || t.Due < c.Now.Unix()) && k.ctx.Err() == nil

@@ -42,7 +42,7 @@ func (k *Keeper) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.
 			err, page = cmp.Or(err, k.freeTrash(ctx, page)), nil
 		}
 	}
-	readErr := v.EachTrashed(func(t meta.Trashed) bool {
+	readErr := query.EachTrashed(v, func(t meta.Trashed) bool {
 		if !wanted(&t) {
 			return true
 		}

@@ -167,3 +167,19 @@ func TestPurgeOfAnEscapedNameNamesThePlainOne(t *testing.T) {
 	}
 	h.run(0, "rm box/.s3-f-a; "+failsWith("dfs purge box/.s3-f-a --yes", "earlier.*box/a")+"dfs purge box/a --yes; test ! -e box/.dfs-trash/a")
 }
+
+func TestDataThatRsyncSkipsGetsNoOtherDigest(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	must(t, client.Put("box/to", []byte("secret")))
+	must(t, client.Put("box/from", []byte("public"), "X-Amz-Meta-Of", "from"))
+	for _, step := range [][2]string{
+		{"touch -d @1000.1 box/to; touch -d @1000.2 box/from; rsync -aX box/from box/to || true; grep secret box/to", ""},
+		{"rsync -aXI box/from box/to", "from"},
+	} {
+		h.run(0, step[0])
+		if header, err := client.Do(io.Discard, http.MethodHead, "box/to", nil); err != nil || header.Get("X-Amz-Meta-Of") != step[1] {
+			t.Errorf("after %s: %v, %v", step[0], header, err)
+		}
+	}
+}
