@@ -20,6 +20,8 @@ type Copies interface {
 	Having(path string) []string   // names those that may have what is at a path
 	IsNewest(snapshot uint64) bool // it is the last whole state of a mirror
 	Fenced(path string) string     // a read-only folder that overlaps a path; empty: none
+	// TornIn is mirrors.Leader.TornIn.
+	TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string, around bool)
 }
 
 // MakeArea makes a folder an area that no hard link leaves.

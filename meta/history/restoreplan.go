@@ -225,6 +225,9 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 			} else if err != nil {
 				return err
 			}
+			if refusal = k.refuseHalfRound(v, &plan, snapshot, old.Ino.Real()); refusal != nil {
+				return nil
+			}
 		}
 		refusal, err = k.spareTenants(v, &plan)
 		if at := k.cfg.Copies().Fenced(place.Path()); at != "" {
@@ -252,6 +255,21 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 		plan.Notes[i] = strings.ToValidUTF8(note, "?")
 	}
 	return plan, done, err
+}
+
+// refuseHalfRound keeps a restore within a promoted mirror to the snapshots of its rounds. A larger tree has no others, so it gets a note.
+func (k *Keeper) refuseHalfRound(v meta.View, plan *restorePlan, snapshot uint64, top dfs.Ino) error {
+	s, err := v.Snapshot(snapshot)
+	path, around := k.cfg.Copies().TornIn(v, &s, top)
+	if err != nil || path == "" {
+		return err
+	}
+	text := fmt.Sprintf("%q was a mirror then, and may have half a round: restore it from a snapshot mirror-… of 'dfs snapshot list --path'", path)
+	if around {
+		return status.Error(codes.FailedPrecondition, text)
+	}
+	plan.Notes = append(plan.Notes, text)
+	return nil
 }
 
 // checkNoPurge fails if a target has more purged files than the plan of its restore has named.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"sync"
 	"time"
 
@@ -66,8 +65,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 	req := &mirrorpb.DeltaRequest{}
 	if proto.Unmarshal(question, req) != nil || req.Content {
 		return nil, dfs.EINVAL
-	} else if req.OnlyTorn {
-		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, math.MaxUint64, false)
+	} else if req.InMirror {
+		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
 	}
 	req.Top, cred.Checked = uint64(folder), false
 	return l.deltas.page(ctx, delta.Caller{Within: rpc.Identity(ctx).Area, Cred: cred}, req, userPage)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"dfs"
 	"dfs/meta"
@@ -23,6 +24,23 @@ func mayBeTorn(c *mirrorpb.Copy, snapshot uint64) bool {
 // CheckWhole fails with EBUSY if a snapshot that was just created may have half a round in a file or tree.
 func (l *Leader) CheckWhole(ctx context.Context, top dfs.Ino, snapshot uint64) error {
 	return l.checkNotTorn(ctx, top, snapshot, true)
+}
+
+// TornIn returns the path of a former mirror that overlaps a file or tree of a snapshot, and may have half a round there; empty
+// if there is none. around says that the mirror has all of it. Only the snapshots of its own rounds are sure to be whole.
+func (l *Leader) TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string, around bool) {
+	for _, c := range l.all() {
+		if c.Kind != mirrorpb.Copy_PROMOTED || s.By == meta.MirrorAuthor || s.Number > c.State.Snapshot || s.Time.Time().UnixNano() < c.AddedNanos ||
+			strings.HasPrefix(s.Name, "before-rejoin-") {
+			continue
+		}
+		for _, below := range [...]bool{false, true} {
+			if overlaps, _ := overlap(v.At(s.Number), dfs.Ino(c.Folder), top, below); overlaps { // the restore meets any error itself
+				return string(c.Path), !below
+			}
+		}
+	}
+	return "", false
 }
 
 // checkNotTorn looks at the mirrors around an inode, and with below also at those in it.

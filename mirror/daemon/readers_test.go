@@ -215,12 +215,12 @@ func TestRejoinAsksBeforeItOpensAFolder(t *testing.T) {
 	})
 }
 
-func TestNoCloneOrImportTakesHalfARound(t *testing.T) {
+func TestNoCloneImportOrRestoreTakesHalfARound(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx := t.Context()
-		question := must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{OnlyTorn: true}))}}))
+		question := must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{InMirror: true}))}}))
 		target.now(target.follow(source, false, 100<<10))
-		must(target.fs.Ask(ctx, root, dfs.Ino(target.top), question))
+		must(source.fs.Ask(ctx, root, dfs.Ino(source.top), question))
 		source.write("slow", 8<<20)
 		target.order(id, mirrorpb.ControlRequest_NOW)
 		target.await(id, "half a round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
@@ -232,6 +232,16 @@ func TestNoCloneOrImportTakesHalfARound(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if reply, err := callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req); !strings.Contains(fmt.Sprint(reply, err), "middle of a round") {
 			t.Errorf("the clone: %v, %v", reply, err)
+		}
+		half := must(callAdmin(ctx, target.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "half"}))
+		for number, refused := range map[uint64]bool{half.Number: true, target.promote(id).Snapshot: false} {
+			err := target.admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := must(adminpb.NewAdminClient(conn).Diff(ctx, &adminpb.DiffRequest{Target: &adminpb.Target{Folder: target.top}, From: number, Plan: true})).Recv()
+				return err
+			})
+			if strings.Contains(fmt.Sprint(err), "half a round") != refused {
+				t.Errorf("the restore of snapshot %d: %v", number, err)
+			}
 		}
 	})
 }

@@ -51,14 +51,14 @@ func (j *job) checkFUSE(dir *localFile) error {
 	case j.mounts.of(e.device).Type != "fuse.dfs":
 	case dfs.Ino(e.ID).InSnapshot():
 		return cli.Refusedf("a snapshot of dfs hides some folders and rights from programs: import a 'dfs clone' of it, or use 'dfs mirror'")
-	case inTornMirror(dir.fd):
-		return cli.Refusedf("this mirror is in the middle of a round, so its files are half old and half new: import a 'dfs clone' of its .dfs-snapshots/@latest")
+	case inMirror(dir.fd):
+		return cli.Refusedf("this is a mirror, whose files are half old and half new during each round: import a 'dfs clone' of its .dfs-snapshots/@latest")
 	}
 	return nil
 }
 
-func inTornMirror(fd int) bool {
-	about, _ := proto.Marshal(&mirrorpb.DeltaRequest{OnlyTorn: true})
+func inMirror(fd int) bool {
+	about, _ := proto.Marshal(&mirrorpb.DeltaRequest{InMirror: true})
 	question, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
 	return errors.Is(again(func() error {
 		_, err := unix.Fgetxattr(fd, dfs.XattrAsk+base64.RawURLEncoding.EncodeToString(question), nil)

@@ -445,7 +445,7 @@ type DeltaRequest struct {
 	Exclude       [][]byte               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`                    // patterns of names, or with "/" first, paths below the top
 	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"`                   // with targets, xattrs, data and extents
 	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`                     // with the changed ranges; content has them too
-	OnlyTorn      bool                   `protobuf:"varint,8,opt,name=only_torn,json=onlyTorn,proto3" json:"only_torn,omitempty"` // by a mount: no changes, but EBUSY if the top is in a mirror that has half a round
+	InMirror      bool                   `protobuf:"varint,8,opt,name=in_mirror,json=inMirror,proto3" json:"in_mirror,omitempty"` // by a mount: no changes, but EBUSY if the top is in a mirror
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -529,9 +529,9 @@ func (x *DeltaRequest) GetRanges() bool {
 	return false
 }
 
-func (x *DeltaRequest) GetOnlyTorn() bool {
+func (x *DeltaRequest) GetInMirror() bool {
 	if x != nil {
-		return x.OnlyTorn
+		return x.InMirror
 	}
 	return false
 }
@@ -3737,7 +3737,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\aexclude\x18\x05 \x03(\fR\aexclude\x12\x18\n" +
 	"\acontent\x18\x06 \x01(\bR\acontent\x12\x16\n" +
 	"\x06ranges\x18\a \x01(\bR\x06ranges\x12\x1b\n" +
-	"\tonly_torn\x18\b \x01(\bR\bonlyTorn\"0\n" +
+	"\tin_mirror\x18\b \x01(\bR\binMirror\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +
