@@ -10,5 +10,5 @@
 //
 //	Keeper.mapMu > chunkIndex.updating > chunkIndex.mu
 //	Keeper.mapMu > moves.mu, repairs.mu, replacements.mu, serverChanges.mu
-//	meta/replica.Node.use, meta/store.Store.mu > moves.mu, reclaims.mu
+//	meta/replica.Node.use, meta/store.Store.mu > moves.mu, reclaims.mu, chunkIndex.mu
 package repair

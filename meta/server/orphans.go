@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/internal/access"
 	"dfs/auth"
+	"dfs/internal/access"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/lease"
