@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -217,7 +218,10 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 // startServers starts masters, then chunk servers.
 func (d *dev) startServers(ctx context.Context) error {
 	if machine.Exists(filepath.Join(d.o.dir, "chunk-1", "chunks")) && !machine.Exists(filepath.Join(d.o.dir, "master-1")) {
-		return fmt.Errorf("%s has data, but lacks its metadata in master-1: put that folder back, or see 'dfs meta restore --help'", d.o.dir)
+		return fmt.Errorf("%s has data, but lacks its metadata in master-1: put that folder back, or run 'dfs meta restore FILE --dir %[1]s/master-1 --name master-1' with the newest *.backup in %[1]s/chunk-1/backups", d.o.dir)
+	}
+	if err := d.dropOldCertificates(); err != nil {
+		return err
 	}
 	file := filepath.Join(d.o.dir, "masters")
 	addrs, fresh, err := d.addresses(file)
@@ -262,6 +266,22 @@ func (d *dev) startServers(ctx context.Context) error {
 	for i := range d.chunks {
 		if err := d.startChunk(ctx, i); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// dropOldCertificates has all parts enrol again with a master that was just restored. Its CA was lost with its folder.
+func (d *dev) dropOldCertificates() error {
+	if machine.Exists(filepath.Join(d.o.dir, "master-1", rpc.AdminFile)) {
+		return nil
+	}
+	for _, pattern := range []string{"chunk-*/certificate.pem*", "s3/*-s3.pem*"} {
+		names, _ := fs.Glob(os.DirFS(d.o.dir), pattern) // the patterns are valid
+		for _, name := range names {
+			if err := os.Remove(filepath.Join(d.o.dir, name)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

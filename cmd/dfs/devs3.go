@@ -104,11 +104,13 @@ func (d *dev) rootKey(ctx context.Context, g *global, file string) (*metapb.Acce
 	}
 	switch s := d.o.serve; {
 	case s != nil && s.id != "":
-		if key.Id, key.Secret = s.id, s.secret; old.Id == s.id && old.Secret == s.secret {
+		if key.Id, key.Secret = s.id, s.secret; old.Id == s.id && old.Secret == s.secret && !old.Lost {
 			return old, nil
 		} else if old.Id != s.id && slices.ContainsFunc(keys, func(k *metapb.AccessKey) bool { return k.Id == s.id }) {
 			return nil, fmt.Errorf("another key has the id %s: change DFS_ACCESS_KEY", s.id)
 		}
+	case old.Secret != "" && old.Lost:
+		key.Id, key.Secret = old.Id, old.Secret
 	case old.Secret != "":
 		return old, nil
 	case old.Id != "" && s == nil:

@@ -295,8 +295,13 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	if must(t, third.Put("two/k", nil)); third.Put("two/k", nil) == nil {
 		t.Error("a key that may only add has replaced an object")
 	}
+	admin("meta backup saved")
 	kill()
-	command(t, dir, "sh", "-c", `rm -r master*; timeout 60 $0 serve --dir . 2>&1 | grep 'lacks its metadata'`, program)
+	command(t, dir, "sh", "-ec", `rm -r master-1; timeout 60 $0 serve --dir . 2>&1 | grep 'lacks its metadata'; $0 meta restore saved --dir master-1 --name master-1`, program)
+	restored, _ := start("also after a crash")
+	if text, err := restored.Get("one/avatars/1"); string(text) != "text" {
+		t.Errorf("after a restore without the CA: %q, %v", text, err)
+	}
 }
 
 func TestS3AndAMountShareABucket(t *testing.T) {
