@@ -30,7 +30,7 @@ func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
 		return nil, err
 	} else if in.IsDir() {
 		moved, err := tx.takeMoved(in, "")
-		if moved != 0 { // its versions stay behind, where neither its new parents nor a later chmod would guard them
+		if r, _ := tx.c.Op.(*Rename); moved != 0 || r != nil && r.Parent == dir.Ino && r.Name == name { // its versions stay behind, where neither its new parents nor a later chmod would guard them
 			in = &row.Inode{Attr: in.Attr}
 			in.Mode, in.Flags = in.Mode&^0o077, in.Flags&^dfs.FlagAccessACL
 		}

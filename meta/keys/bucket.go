@@ -52,6 +52,7 @@ type Bucket struct {
 	slot   dfs.Slot   // of the snapshot; 0: none
 	viewer dfs.Cred   // for versions.Key.Admits
 
+	movedAt       int64 // see Way.MovedAt, for its own path: a rename may have put other objects under its rules
 	listsVersions bool
 	overtaken     map[string]uint64 // see Scope
 }
@@ -84,6 +85,9 @@ func Open(v meta.View, s *Scope) (*Bucket, error) {
 		}
 		if err == nil {
 			at, err = k.Named(at, name)
+		}
+		if at != nil {
+			k.movedAt = max(k.movedAt, at.MovedAt)
 		}
 	}
 	if err == nil && at == nil && k.parent != nil && s.Snapshot != "" {

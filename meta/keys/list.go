@@ -74,7 +74,7 @@ func (k *Bucket) List(q Query) (Page, error) {
 	w, err := k.Way(q.Prefix)
 	if err == nil && !w.Deep() {
 		if err = k.May(w.Dir, meta.MayRead); err == nil && q.Limit > 0 {
-			l.moved = w.MovedAt()
+			l.moved = max(w.MovedAt(), k.movedAt)
 			err = l.folder(w.Dir, strings.TrimSuffix(q.Prefix, w.Key))
 		}
 	}

@@ -187,6 +187,7 @@ func TestMovedFolderLeavesItsVersionsPrivate(t *testing.T) {
 	for _, name := range []string{"moved/k", "moved", "removed/k", "removed"} {
 		must(t, s.tree.Remove("box/"+name))
 	}
+	must(t, s.root.Put("box/empty/k", nil), s.tree.Remove("box/empty/k"), s.tree.Rename("box/empty", "box/private/empty"))
 	shows(t, eve, "box?versions", "Key", "removed/k removed/k")
 	shows(t, s.root, "box?versions&prefix=moved", "Key", "moved/k moved/k")
 	must(t, s.root.Put("other", nil), s.root.Put("other?versioning", versioningOf("Enabled")))

@@ -535,5 +535,10 @@ func TestObjectsOfAMovedFolderBeginToAgeAnew(t *testing.T) {
 				}
 			}
 		}
+		u := user{t, "A", c.Client()}
+		c.ok(cmp.Or(u.fs.Rename(t.Context(), root, dfs.RootIno, "b", dfs.RootIno, "x", 0), u.fs.Rename(t.Context(), root, dfs.RootIno, "x", dfs.RootIno, "b", 0)))
+		page, err := g.List(t.Context(), objects.Query{Prefix: "stays/k", Limit: 1, Ages: true})
+		c.ok(err)
+		is(u, "the objects of a folder that has become the bucket age anew", page.Keys[0].Since >= moved, true)
 	})
 }
