@@ -83,7 +83,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	}
 	for number := range copies.Snapshots {
 		if k.cfg.Copies().IsNewest(number) {
-			return nil, nil, status.Error(codes.FailedPrecondition, "a mirror needs this file to undo half a round: remove it at the source, or replace it by a new file, and run 'dfs mirror now' first")
+			return nil, nil, status.Error(codes.FailedPrecondition, "a mirror needs this file to undo half a round: remove it at the source, and run 'dfs mirror now' first. A corrected file can come back after the purge")
 		}
 	}
 	if len(copies.Earlier) > 0 {

@@ -111,7 +111,7 @@ END
 		dfs snapshot create swap; mv ann/mail ann/old; mv ann/again ann/mail; dfs diff ann/old --since swap; `+failsWith("dfs diff ann/mail --since swap", "something else")+
 			`rm -r ann; mkdir -p ann/mail; `+failsWith("dfs diff ann/mail --since swap", "something else"),
 		failsWith("dfs diff site --since 2020-02-03", "as old as 2020-02-03 00:00:00"),
-		env+"echo other >pw2; "+failsWith("RESTIC_PASSWORD_FILE=pw2 dfs backup add site $V/site", "right secrets"),
+		env+"echo other >pw2; RESTIC_PASSWORD_FILE=pw2 dfs backup add site $V/site; "+failsWith("dfs backup add site $V/site --password-file pw2", "right secrets"),
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
 		`long=$(printf %0250d 0); mkdir -p deep/$long; for i in $(seq 200); do : >deep/$long/$long$i; done; dfs snapshot create three`)
 	h.run(1000, `said=$(dfs diff site --since one --until two) && exit 1; echo "$said" | grep 'unknown  *private/$'; test $(echo "$said" | grep -c private) = 1`,
