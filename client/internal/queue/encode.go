@@ -55,7 +55,7 @@ func (b wire) mutation(m *metapb.Mutation) wire {
 		return append(b, rare...)
 	}
 	if b = b.number(1, m.Seq).time(14, m.Time).bytes(field, op); m.Cred != nil {
-		b = b.bytes(2, part.number(1, uint64(m.Cred.Uid)).number(2, uint64(m.Cred.Gid)).flag(4, m.Cred.Checked))
+		b = b.bytes(2, part.number(1, uint64(m.Cred.Uid)).number(2, uint64(m.Cred.Gid)).flag(4, m.Cred.Checked).flag(5, m.Cred.NoCapabilities))
 	}
 	return b
 }
