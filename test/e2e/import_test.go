@@ -84,7 +84,8 @@ func TestImportGivesNoNewReaders(t *testing.T) {
 	env := "export DFS_MANIFEST=" + t.TempDir() + " P=" + h.mount(t, "allow-other=false").dir + "; "
 	h.run(0, env+"mkdir -p from/d; echo x >from/d/f; dfs import from open; dfs import $P/from private; test $(stat -c %a open)-$(stat -c %a private) = 755-700",
 		env+"dfs snapshot create s; "+failsWith("dfs import from/.dfs-snapshots/s copy", "dfs clone")+"test ! -e copy",
-		env+"dfs import from box; chmod 700 box/d; echo secret >box/d/g; rm box/d/*; "+failsWith("dfs import from box", "old versions")+"test $(stat -c %a box/d) = 700")
+		env+"dfs import from box; chmod 700 box/d; echo secret >box/d/g; rm box/d/*; "+failsWith("dfs import from box", "old versions")+"test $(stat -c %a box/d) = 700",
+		env+"ln -s open link; "+failsWith("dfs import from link/", "is a symlink")+failsWith("dfs import from link/d", "is a symlink"))
 }
 
 func TestRestoreOfABackupByRestic(t *testing.T) {
@@ -95,5 +96,6 @@ func TestRestoreOfABackupByRestic(t *testing.T) {
 	h.run(0, env+`echo pw >pw; cd $S; echo x >.s3-f-k; for i in 0 1 2; do echo x | dd of=sparse bs=1M seek=$i; done
 		restic --no-cache init; restic --no-cache backup .`,
 		env+restore+"new; cmp $S/sparse new/sparse; test $(stat -c %a new) = 700 -a $(stat -c %b new/sparse) -le 24",
-		env+"install -d -m2770 -o7 old; setfacl -dm u:9:r old; touch old/k; getfacl old >was; "+failsWith(restore+"old", "has its S3 key")+"getfacl old | cmp - was")
+		env+"install -d -m2770 -o7 old; setfacl -dm u:9:r old; touch old/k; getfacl old >was; "+failsWith(restore+"old", "has its S3 key")+"getfacl old | cmp - was",
+		env+failsWith(restore+"old --only app --exclude /app/db", "begins at the folder of --only"))
 }

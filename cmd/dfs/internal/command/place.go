@@ -112,3 +112,29 @@ func TrashIn(folder string) string { return hiddenIn(folder, dfs.TrashLongName, 
 func LeadsInto(path string) bool {
 	return strings.HasSuffix(path, "/") || strings.HasSuffix("/"+path, "/.")
 }
+
+// SymlinksOn returns the symlinks of a mount of dfs that are on the way to a path, without the path itself.
+func SymlinksOn(path string) (links []string) {
+	if LeadsInto(path) {
+		path += "/x"
+	}
+	path, err := input.Path(path)
+	if err != nil { // the command reports that
+		return nil
+	}
+	at := "/"
+	for name := range strings.SplitSeq(filepath.Dir(path), "/") {
+		next := filepath.Join(at, name)
+		real, err := filepath.EvalSymlinks(next)
+		if err != nil {
+			break
+		}
+		if real != next {
+			if _, err := MountAt(at, at); err == nil {
+				links = append(links, next)
+			}
+		}
+		at = real
+	}
+	return links
+}

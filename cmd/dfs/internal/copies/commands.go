@@ -59,7 +59,7 @@ func (g *verbs) onCopies(cmd *cobra.Command, fn func(*cobra.Command, []*mirrorpb
 	cmd.Use += " FOLDER [PLACE]"
 	cmd.Args = cobra.RangeArgs(1, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		list, err := g.find(cmd.Context(), args)
+		list, err := g.find(cmd.Context(), args, cmd.Name() == "remove")
 		if err != nil {
 			return err
 		}
@@ -173,7 +173,8 @@ func (g *verbs) folder(ctx context.Context, at string) (uint64, error) {
 }
 
 // find returns the copies of a folder, or of the removed one that had its path. The second argument is a place or an id.
-func (g *verbs) find(ctx context.Context, args []string) ([]*mirrorpb.Copy, error) {
+// With both, the folder of today does not hide the removed one.
+func (g *verbs) find(ctx context.Context, args []string, both bool) ([]*mirrorpb.Copy, error) {
 	folder, missing := g.folder(ctx, args[0])
 	if missing != nil && !g.fromRoot {
 		return nil, missing
@@ -193,5 +194,5 @@ func (g *verbs) find(ctx context.Context, args []string) ([]*mirrorpb.Copy, erro
 	if len(list) == 0 {
 		return nil, fmt.Errorf("%s has no such %s: see 'dfs %[2]s list'; for a folder that was moved or made anew, give its path there with --root", args[0], g.noun)
 	}
-	return prefer(list, func(c *mirrorpb.Copy) bool { return c.Folder == folder }), nil
+	return prefer(list, func(c *mirrorpb.Copy) bool { return both || c.Folder == folder }), nil
 }

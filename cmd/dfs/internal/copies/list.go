@@ -124,7 +124,7 @@ func (g *verbs) newList() *cobra.Command {
 			if len(args) == 0 {
 				return g.show(cmd)
 			}
-			list, err := g.find(cmd.Context(), args)
+			list, err := g.find(cmd.Context(), args, false)
 			if err != nil {
 				return err
 			}

@@ -5,41 +5,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
-	"dfs/internal/input"
 	"dfs/proto/adminpb"
 )
-
-// symlinksOn returns the symlinks of a mount of dfs that are on the way to a path, without the path itself.
-func symlinksOn(path string) (links []string) {
-	if command.LeadsInto(path) {
-		path += "/x"
-	}
-	path, err := input.Path(path)
-	if err != nil { // the command reports that
-		return nil
-	}
-	at := "/"
-	for name := range strings.SplitSeq(filepath.Dir(path), "/") {
-		next := filepath.Join(at, name)
-		real, err := filepath.EvalSymlinks(next)
-		if err != nil {
-			break
-		}
-		if real != next {
-			if _, err := command.MountAt(at, at); err == nil {
-				links = append(links, next)
-			}
-		}
-		at = real
-	}
-	return links
-}
 
 // finalSymlink returns the target of a path that names a symlink itself, as the user would have to type it. Else it is empty.
 func finalSymlink(path string, fromRoot bool) string {
@@ -57,7 +29,7 @@ func finalSymlink(path string, fromRoot bool) string {
 // noteSymlink says where symlinks lead a path, and returns those on the way.
 func noteSymlink(w io.Writer, path string, fromRoot bool) (links []string) {
 	if !fromRoot {
-		links = symlinksOn(path)
+		links = command.SymlinksOn(path)
 	}
 	if target := finalSymlink(path, fromRoot); target != "" {
 		fmt.Fprintf(w, "note: %s is a symlink today, so this is about the link alone: name %s for its data\n", cli.Printable(path), cli.Printable(target))

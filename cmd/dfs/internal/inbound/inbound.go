@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"time"
@@ -124,6 +125,12 @@ func (o *options) read(source, target string) error {
 	}
 	if err := cmp.Or(refuseFullPaths(o.job.Exclude, source), refuseFullPaths(o.job.Exclude, target)); err != nil {
 		return err
+	}
+	for _, p := range o.job.Exclude {
+		below, is := strings.CutPrefix(string(p), path.Clean("/"+string(o.job.Only))+"/")
+		if is && !exclude.Matches(o.job.Exclude, "/"+below) { // it would protect nothing from --delete
+			return cli.Usagef("cannot exclude %q alone: a path begins at the folder of --only, so write %q", p, "/"+below)
+		}
 	}
 	if o.manifest == "" {
 		cache, _ := os.UserCacheDir() // a service has no home

@@ -71,6 +71,11 @@ func findProgram() (string, error) {
 }
 
 func (o *options) findTarget(ctx context.Context, target string) error {
+	if !o.fromRoot {
+		if links := command.SymlinksOn(target); len(links) > 0 { // a user may have aimed it at the files of another
+			return cli.Usagef("%q is a symlink: check where it leads, and name the target without it", links[0])
+		}
+	}
 	place, err := o.Place(ctx, target, o.fromRoot)
 	if err != nil {
 		return err
