@@ -11,7 +11,7 @@ import (
 	"dfs/meta/trail"
 )
 
-// Across a border or out of the trash, mv(1) copies a folder and removes it. Its user sees a rename, and expects a private
+// Across a border, out of the trash or with versions, mv(1) copies a folder and removes it. Its user sees a rename, and expects a private
 // target to close the old versions too. So the copy becomes the heir of its source, as a restored folder does. The state
 // knows the copy by its name: a rename to it was refused. Neither session nor user tells more: a takeover changes the one, and
 // the kernel does not name the other for a rename.
@@ -106,7 +106,7 @@ func (tx *tx) takeMoved(dir *row.Inode, name string) (dfs.Ino, error) {
 	if above != nil && above.Trashed != 0 {
 		return tx.movedFromTrash(above, dir, name)
 	}
-	if above == nil || above.Area == dir.Area {
+	if above == nil || above.Area == dir.Area && above.S3.Versions.Bucket|dir.S3.Versions.Bucket == 0 {
 		return 0, err
 	}
 	source, err := tx.v.Lookup(dfs.Cred{Checked: true}, above.Ino, name)

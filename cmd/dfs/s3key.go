@@ -391,7 +391,7 @@ func newKeyRemove(g *global) *cobra.Command {
 			err = g.removeKey(cmd.Context(), k)
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", k.Name)
-				fmt.Fprintln(cmd.ErrOrStderr(), "policies and ACLs that it has set stay, even public ones: check them if it was stolen")
+				fmt.Fprintln(cmd.ErrOrStderr(), "lifecycle rules, policies and ACLs that it has set stay, even public ones: check them if it was stolen")
 				buckets, _ := g.Buckets(cmd.Context()) // the key is gone, so a failure here must not fail the command
 				for _, b := range buckets {
 					if strings.Contains(string(b.Settings[object.PolicySetting]), k.Id) {

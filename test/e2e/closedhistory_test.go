@@ -302,3 +302,12 @@ func TestUser0WithoutCapabilitiesIsOnlyAnOwner(t *testing.T) {
 		failsWith(bare+"dfs remove all/closed --yes --wait", "closed")+"test -e all/closed/f",
 		bare+"sh -ec 'cat .dfs-snapshots/s/own/f; dfs clone own twin; rm twin/f; dfs trash restore twin/f --yes; dfs remove twin --yes --wait'")
 }
+
+func TestHistoryFollowsAMoveInABucketWithVersions(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	h.run(0, "mkdir -p box/d/sub; echo x >box/d/sub/f; dfs snapshot create s; echo secret >box/d/g; mv box/d box/e; chmod 700 box/e/sub; dfs snapshot create t",
+		failsWith("dfs purge box/e/g --yes --other-paths", "box/d/g"))
+	h.run(1002, "ls .dfs-snapshots/s/box/d; cat .dfs-snapshots/s/box/d/sub/f 2>&1 | grep denied")
+}
