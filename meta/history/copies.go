@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -69,4 +70,13 @@ func (k *Keeper) FlushArea(ctx context.Context, area dfs.Ino) (late []dfs.Sessio
 	defer cancel()
 	leases := k.term.Leases
 	return slices.Concat(leases.Flush(ctx, c), leases.Lapsed(c), leases.Abandoned(c)), nil
+}
+
+// CheckWholeRound fails with EBUSY if a file or tree of a snapshot lies in a mirror that may have half a round there.
+func (k *Keeper) CheckWholeRound(v meta.View, snapshot uint64, top dfs.Ino) error {
+	s, err := v.Snapshot(snapshot)
+	if _, around := k.cfg.Copies().TornIn(v, &s, top); err == nil && around {
+		return fmt.Errorf("this was a mirror then, and may have half a round: take a snapshot mirror-… of 'dfs snapshot list --path': %w", dfs.EBUSY)
+	}
+	return err
 }

@@ -94,7 +94,7 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 	case c.State.Error != "":
 		return message + ", and its last round has failed", fmt.Sprintf("'dfs %s list' says why", c.Noun())
 	case c.State.Base.GetLate():
-		return message + ": its source is a mirror that is late", "run 'dfs mirror list' there"
+		return message + ": it copies a mirror that is late", "run 'dfs mirror list' there"
 	}
 	return message, fmt.Sprintf("'dfs %s list' shows how far its round is", c.Noun())
 }

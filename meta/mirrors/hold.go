@@ -149,7 +149,7 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out.Created))
 }
 
-// judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. Within a mirror, it is only as fresh as that.
+// judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. It is only as fresh as the oldest mirror that it copies.
 func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s *mirrorpb.Snapshot) error {
 	for _, m := range l.all() {
 		if m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id {
@@ -167,8 +167,8 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s
 		case !around && !inside || m.State.Rejoining: // which still has its own files
 		case m.State.FreshNanos == 0:
 			return refusef("the mirror %q has no whole copy of its source yet: wait for its first round, or --exclude it", at.path)
-		case around:
-			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, 0), l.isLate(m)
+		default:
+			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, s.BehindNanos), s.Late || l.isLate(m)
 			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
 		}
 	}

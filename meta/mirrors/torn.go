@@ -26,16 +26,16 @@ func (l *Leader) CheckWhole(ctx context.Context, top dfs.Ino, snapshot uint64) e
 	return l.checkNotTorn(ctx, top, snapshot, true)
 }
 
-// TornIn returns the path of a former mirror that overlaps a file or tree of a snapshot, and may have half a round there; empty
+// TornIn returns the path of a present or former mirror that overlaps a file or tree of a snapshot, and may have half a round there; empty
 // if there is none. around says that the mirror has all of it. Only the snapshots of its own rounds are sure to be whole.
 func (l *Leader) TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string, around bool) {
 	for _, c := range l.all() {
-		if c.Kind != mirrorpb.Copy_PROMOTED || s.By == meta.MirrorAuthor || s.Number > c.State.Snapshot || s.Time.Time().UnixNano() < c.AddedNanos ||
-			strings.HasPrefix(s.Name, "before-rejoin-") {
+		during := mayBeTorn(c, s.Number) || c.Kind == mirrorpb.Copy_PROMOTED && s.Number <= c.State.Snapshot
+		if !during || s.By == meta.MirrorAuthor || s.Time.Time().UnixNano() < c.AddedNanos || strings.HasPrefix(s.Name, "before-rejoin-") {
 			continue
 		}
 		for _, below := range [...]bool{false, true} {
-			if overlaps, _ := overlap(v.At(s.Number), dfs.Ino(c.Folder), top, below); overlaps { // the restore meets any error itself
+			if overlaps, _ := overlap(v.At(s.Number), dfs.Ino(c.Folder), top, below); overlaps { // the caller meets any error itself
 				return string(c.Path), !below
 			}
 		}

@@ -152,7 +152,10 @@ func (c *cloning) readSource(ctx context.Context, of dfs.Ino) (snapshot uint64, 
 		}
 	}
 	return snapshot, c.t.walk(ctx, func(v meta.View) (err error) {
-		if c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err); err != nil {
+		if c.planned, err = query.PlanClone(v, *c.job, snapshot, ctx.Err); err == nil && c.job.Snapshot != 0 && c.job.Top == 0 {
+			err = c.t.cfg.History.CheckWholeRound(v, snapshot, c.job.Source)
+		}
+		if err != nil {
 			return err
 		}
 		return query.CheckNoneGone(v, c.job.Source, snapshot, c.t.term.Gone())

@@ -66,14 +66,23 @@ func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 // surveyPause, for each file of a repository, bounds what scheduled rounds spend on surveys: a bucket gets one request in 100 s.
 const surveyPause = 100 * time.Millisecond
 
+// rereadsNow is how many index files a round reads again if an admin waits for it.
+const rereadsNow = 32
+
 // survey notes that the repository has lost files. The round goes on, since it still saves the new ones.
 func (w *worker) survey(ctx context.Context, r *round) error {
-	if r.orders.Rounds <= w.state.Done.Rounds && time.Now().Before(w.nextSurvey) {
+	reread := 1
+	if r.orders.Rounds > w.state.Done.Rounds {
+		reread = rereadsNow
+	} else if time.Now().Before(w.nextSurvey) {
 		return nil
 	}
 	files, err := w.repo.Survey(ctx)
+	if err == nil {
+		err = w.repo.RereadIndex(ctx, reread)
+	}
 	if errors.Is(err, restic.ErrDamaged) {
-		w.logger.Error("the repository has lost a file", "err", err)
+		w.logger.Error("the repository has a lost or damaged file", "err", err)
 		w.state.Differs = strings.ToValidUTF8(err.Error(), "?")
 	} else if err != nil {
 		return err

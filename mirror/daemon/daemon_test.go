@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -417,6 +418,9 @@ func TestMirrorIsNeitherOpenedNorCopiedTornNorRestored(t *testing.T) {
 		check(source.fs.Sync(ctx))
 		id := target.follow(source, false, 20<<10)
 		target.fails(id, "open to more users")
+		if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Copy: 8, Follows: true, Create: 2}); !strings.Contains(fmt.Sprint(err), "no whole copy") {
+			t.Errorf("a copy of the parent before the first round: %v", err)
+		}
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.await(id, "round", func(c *mirrorpb.Copy) bool { return c.State.Torn })
 		all := &mirrorpb.HoldRequest{Copy: 8, Follows: true, Create: 1}

@@ -234,6 +234,12 @@ func TestNoCloneImportOrRestoreTakesHalfARound(t *testing.T) {
 			t.Errorf("the clone: %v, %v", reply, err)
 		}
 		half := must(callAdmin(ctx, target.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "half"}))
+		req.Nonce, req.Source = 2, []byte("/top/.dfs-snapshots/half")
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req))
+		time.Sleep(time.Second)
+		if reply, err := callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req); !strings.Contains(fmt.Sprint(reply, err), "half a round") {
+			t.Errorf("the clone of a snapshot: %v, %v", reply, err)
+		}
 		for number, refused := range map[uint64]bool{half.Number: true, target.promote(id).Snapshot: false} {
 			err := target.admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 				_, err := must(adminpb.NewAdminClient(conn).Diff(ctx, &adminpb.DiffRequest{Target: &adminpb.Target{Folder: target.top}, From: number, Plan: true})).Recv()
@@ -242,6 +248,17 @@ func TestNoCloneImportOrRestoreTakesHalfARound(t *testing.T) {
 			if strings.Contains(fmt.Sprint(err), "half a round") != refused {
 				t.Errorf("the restore of snapshot %d: %v", number, err)
 			}
+		}
+	})
+}
+
+func TestCopyAboveAMirrorIsAsOldAsThat(t *testing.T) {
+	withMirror(t, func(t *testing.T, _, target *testSite, id uint64) {
+		target.order(id, mirrorpb.ControlRequest_PAUSE)
+		time.Sleep(10 * time.Second)
+		made := must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Copy: 8, Follows: true, Create: 1})).Created
+		if age := time.Duration(made.BehindNanos); age < 10*time.Second {
+			t.Errorf("it is %v old", age)
 		}
 	})
 }

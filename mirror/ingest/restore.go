@@ -142,6 +142,9 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
+	if b.Delete && b.ownIDs && b.targetHasFiles() && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
+		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
+	}
 	if slices.ContainsFunc(b.above, func(g access.Gate) bool { return !g.AdmitsAll(access.Exec) }) {
 		b.lookAbove(ctx, top.UID, []uint32{0})
 	}

@@ -262,6 +262,12 @@ func TestErrorsSayWhatIsWrong(t *testing.T) {
 	_, err = other.Survey(ctx)
 	must(t, err)
 
+	must(t, other.RereadIndex(ctx, 32))
+	for id := range other.index.loaded() {
+		must(t, d.Flip("/vault/"+id.in(indexDir), 40, 1))
+	}
+	wantError(t, other.RereadIndex(ctx, 1), ErrDamaged)
+
 	must(t, disk.RemoveAll(d, "/vault"))
 	_, err = Open(ctx, s, password)
 	wantError(t, err, ErrNoRepository)

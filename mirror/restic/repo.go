@@ -96,10 +96,11 @@ type Repo struct {
 	encoder encoders
 	decoder *zstd.Decoder
 
-	snapshots  sync.Map // Snapshot by ID
-	zeroIDs    sync.Map // by length
-	indexBytes sync.Map // the length of each index file when it was sound, by ID
-	unmarked   sync.Map // the IDs of damaged packs: see markDamage
+	snapshots  sync.Map      // Snapshot by ID
+	zeroIDs    sync.Map      // by length
+	indexBytes sync.Map      // the length of each index file when it was sound, by ID
+	reread     atomic.Uint64 // how many RereadIndex has read
+	unmarked   sync.Map      // the IDs of damaged packs: see markDamage
 	opener     atomic.Pointer[opener]
 	keepsLocks atomic.Bool
 	oldLocks   sync.Map // the IDs of own locks that could not be removed

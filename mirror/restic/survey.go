@@ -1,9 +1,11 @@
 package restic
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 )
@@ -71,3 +73,22 @@ func (r *Repo) checkSizes(ctx context.Context, dir string, least map[string]int6
 	}
 	return err
 }
+
+// RereadIndex fails with ErrDamaged if an index file has changed since it was loaded. It reads them in turn, at most so many,
+// and none beyond rereadBytes: a round must not cost as much as its repository is large.
+func (r *Repo) RereadIndex(ctx context.Context, files int) error {
+	x, err := r.currentIndex(ctx)
+	if err != nil {
+		return err
+	}
+	ids := slices.SortedFunc(maps.Keys(x.loaded()), func(a, b ID) int { return bytes.Compare(a[:], b[:]) })
+	for n, read := 0, 0; n < min(files, len(ids)) && read < rereadBytes; n++ {
+		data, err := r.get(ctx, indexDir, ids[r.reread.Add(1)%uint64(len(ids))])
+		if read += len(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // a prune may have replaced it
+			return err
+		}
+	}
+	return nil
+}
+
+const rereadBytes = 4 << 20

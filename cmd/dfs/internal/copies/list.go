@@ -108,7 +108,7 @@ func viewOf(c *mirrorpb.Copy) copyView {
 	}
 	note(s.Note != "", s.Note)
 	note(len(v.Exclude) > 0, fmt.Sprintf("the copy lacks what it excludes: %q", v.Exclude))
-	note(s.Base.GetBehindNanos() > 0, "its source is a mirror: it includes the age of that, and lacks what that excludes")
+	note(s.Base.GetBehindNanos() > 0, "it copies a mirror: it includes the age of that, and lacks what that excludes")
 	note(s.Versioned, "the copy has only the current objects of buckets with versions, and no locks")
 	note(s.Unheld != "", "not all folders have got their storage policies (see the log of dfs-mirror, and 'dfs policy set'), such as "+s.Unheld)
 	note(s.VerifyError != "", "the last verification has no result: "+s.VerifyError)
