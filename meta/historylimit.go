@@ -64,13 +64,3 @@ func (o *HoldSnapshot) apply(tx *tx) (Reply, error) {
 	s.Held = !o.Release
 	return Reply{}, tx.putSnapshot(&s)
 }
-
-// HasHistory reports whether there is an old row, or an entry of the trash.
-func (v View) HasHistory() (bool, error) {
-	for _, kind := range [...]byte{row.KindOld, row.KindTrashDue} {
-		if k, _, err := v.Rows.Last(row.Key0(kind), row.Key0(kind+1)); err != nil || k != nil {
-			return true, err
-		}
-	}
-	return false, nil
-}

@@ -40,8 +40,12 @@ func (tx *tx) moveNote(dir *row.Inode, name string) (e Entry, prefix []byte, err
 	return e, prefix, err
 }
 
+// ruleVersions says that some bucket has had versions. Mounts need not know it.
+const ruleVersions dfs.Rules = 64
+
+// followsMoves reports whether anything may keep a file under an earlier name.
 func (tx *tx) followsMoves() bool {
-	return tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&dfs.RuleTrash != 0)
+	return tx.memo.level >= TrustLevel && (tx.memo.Newest() != 0 || tx.memo.Rules&(dfs.RuleTrash|ruleVersions) != 0)
 }
 
 // expectCopy notes a rename that fails with EXDEV. No other refused operation writes rows.

@@ -22,7 +22,7 @@ func (v View) Trail(ino dfs.Ino) (trail.Trail, error) {
 
 // changeTrail stores the trail of an inode if change returns true.
 func (tx *tx) changeTrail(in *row.Inode, change func(t *trail.Trail, exists bool) (bool, error)) error {
-	if tx.memo.level < TrustLevel || tx.memo.Newest() == 0 && tx.memo.Rules&dfs.RuleTrash == 0 {
+	if !tx.followsMoves() {
 		return nil
 	}
 	e, readErr := tx.v.Entry(TrailTable, uint64(in.Ino))

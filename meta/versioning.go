@@ -31,7 +31,7 @@ func (o *PutVersioning) apply(tx *tx) (Reply, error) {
 		return Reply{}, object.Nested
 	case len(o.Entries) > 0:
 		m.Bucket = o.Bucket
-		return Reply{}, cmp.Or(o.mark(tx), tx.listProtected(top.Ino, true))
+		return Reply{}, cmp.Or(o.mark(tx), tx.use(ruleVersions), tx.listProtected(top.Ino, true))
 	case o.Versioning == object.Versioning{}:
 		if err := versions.End(tx.t, tx.t, top, tx.inode); err != nil {
 			return Reply{}, err

@@ -104,7 +104,7 @@ func (k *Keeper) tryPurge(ctx context.Context, req *adminpb.PurgeRequest) (*admi
 	case copies.Keys.Count > 0:
 		err = status.Errorf(codes.FailedPrecondition, "some files are not purged, because a bucket keeps versions with their data at %v: delete those by their ids with an S3 client, and purge again", &copies.Keys)
 	case versioned:
-		err = status.Error(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but its bucket keeps versions: save those that you need, and delete them by their ids with an S3 client once their locks have ended")
+		err = status.Error(codes.FailedPrecondition, "snapshots and the trash have nothing left at this path, but its bucket keeps versions or delete markers: save those that you need, and delete them by their ids with an S3 client once their locks have ended")
 	case len(copies.Earlier) > 0:
 		err = status.Errorf(codes.FailedPrecondition, "no version is left at this path, but %s", earlierText(copies.Earlier))
 	}

@@ -10,6 +10,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -81,7 +82,7 @@ func (k *Keeper) RootIsShort() bool {
 func (k *Keeper) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.MakeRoomReply, error) {
 	left := false
 	err := k.node.LocalRead(func(v meta.View) (err error) {
-		left, err = v.HasHistory()
+		left, err = query.HasHistory(v)
 		return err
 	})
 	if k.cfg.Chunks.ShortOfSpace() {

@@ -71,7 +71,9 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 	}
 	if slices.ContainsFunc(req.Changes, mayRemoveFolders) {
 		if b.root, err = l.rootOf(ctx); err == nil {
-			b.staying, err = l.allRoots(ctx)
+			var all *rootsAfter
+			all, err = l.allRoots(ctx)
+			b.staying = all.Roots
 		}
 		if err != nil {
 			return nil, err

@@ -6,8 +6,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"dfs"
 	"dfs/meta"
 	"dfs/meta/keys"
+	"dfs/meta/row"
 	"dfs/proto/metapb"
 )
 
@@ -20,26 +22,80 @@ type roots struct {
 type rootsAfter struct {
 	changes uint64
 	keys.Roots
+	following map[root]bool // those that follow their folder
+}
+
+// root is a folder, and its path in the registry.
+type root struct {
+	folder uint64
+	path   string
 }
 
 // allRoots reads the registry again if that has changed.
-func (l *Leader) allRoots(ctx context.Context) (keys.Roots, error) {
+func (l *Leader) allRoots(ctx context.Context) (*rootsAfter, error) {
 	changes := l.roots.changes.Load()
 	if known := l.roots.known.Load(); known != nil && known.changes == changes {
-		return known.Roots, nil
+		return known, nil
 	}
-	all, key, bucket := keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, &metapb.AccessKey{}, &metapb.Bucket{}
+	all := &rootsAfter{changes, keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, map[root]bool{}}
+	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	for table, into := range map[uint32]proto.Message{meta.AccessKeyTable: key, meta.BucketTable: bucket} {
 		_, err := l.eachEntry(ctx, table, func(e meta.Entry) error {
 			err := proto.Unmarshal(e.Value, into)
-			all.Paths[string(key.Actor.GetPath())], all.Paths[string(bucket.Path)] = true, true
-			all.Folders[key.Actor.GetFolder()], all.Folders[bucket.Folder] = true, true
+			for _, r := range [...]root{{key.Actor.GetFolder(), string(key.Actor.GetPath())}, {bucket.Folder, string(bucket.Path)}} {
+				if all.Paths[r.path], all.Folders[r.folder] = true, true; r.folder != 0 {
+					all.following[r] = true
+				}
+			}
 			return err
 		})
 		if err != nil {
 			return all, err
 		}
 	}
-	l.roots.known.Store(&rootsAfter{changes, all})
+	l.roots.known.Store(all)
 	return all, nil
+}
+
+// MustStay reports whether a name leads to a tree that mv(1) must not copy and remove, which it does after EXDEV. A bucket or an
+// access key in it would stay at its path, and serve the next folder there. Versions would keep mv from removing what it has emptied.
+func (l *Leader) MustStay(ctx context.Context, parent dfs.Ino, name string) (stays bool, _ error) {
+	if parent.IsHidden() || !l.isNewest() {
+		return false, nil
+	}
+	all, err := l.allRoots(ctx)
+	if err != nil || len(all.following) == 0 {
+		return false, err
+	}
+	err = l.group.Node().Frozen(func(v meta.View) error {
+		top, err := v.Lookup(dfs.Cred{Checked: true}, parent, name)
+		if err != nil || !top.IsDir() {
+			return meta.FailureOf(err)
+		}
+		outside := map[dfs.Ino]bool{0: true, dfs.RootIno: true}
+		for r := range all.following {
+			at, err := r.today(v)
+			for err == nil && !outside[at] && at != top.Ino {
+				var dir *row.Inode
+				outside[at] = true
+				if dir, err = v.InodeRow(at); dir != nil {
+					at = dir.Parent
+				}
+			}
+			if stays = at == top.Ino; stays || err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return stays, l.group.Failure(err)
+}
+
+// today returns the folder of a root, or the one that has taken its place; 0 if there is none.
+func (r root) today(v meta.View) (dfs.Ino, error) {
+	if dir, err := v.InodeRow(dfs.Ino(r.folder)); err != nil || dir != nil && dir.Nlink > 0 {
+		return dfs.Ino(r.folder), err
+	}
+	next, err := folderAt(v, r.path)
+	return dfs.Ino(next), err
 }

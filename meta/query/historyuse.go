@@ -97,3 +97,13 @@ func Histories(v meta.View) (map[dfs.Ino]uint64, error) {
 		return true, err
 	})
 }
+
+// HasHistory reports whether there is an old row, or an entry of the trash.
+func HasHistory(v meta.View) (bool, error) {
+	for _, kind := range [...]byte{row.KindOld, row.KindTrashDue} {
+		if k, _, err := v.Rows.Last(row.Key0(kind), row.Key0(kind+1)); err != nil || k != nil {
+			return true, err
+		}
+	}
+	return false, nil
+}

@@ -6,7 +6,6 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
-	"dfs/meta/versions"
 )
 
 // This file sums up a tree for a user.
@@ -43,6 +42,8 @@ type summing struct {
 	seen  FirstNames
 	past  *pastSum // nil: there is no history
 	stop  func() error
+
+	buckets []*Walked // the topmost folders with versions
 }
 
 // UsageOf sums up a tree, until stop fails. The folders down to a depth get lines. It fails with E2BIG if they are too many.
@@ -67,6 +68,9 @@ func UsageOf(v meta.View, cred dfs.Cred, top dfs.Ino, depth uint32, stop func() 
 		err = dfs.EACCES
 	case err == nil && dir != nil:
 		err = walkTree(rows, dir, s.visit)
+	}
+	if err == nil && rows.SnapshotNumber == 0 {
+		err = s.addVersions(in)
 	}
 	if err == nil && s.past != nil {
 		err = s.past.sum()
@@ -126,23 +130,11 @@ func (s *summing) visit(dir *Walked, name string, in *row.Inode) (*Walked, error
 		s.Closed++
 		return nil, meta.FailureOf(err)
 	}
-	if bucket := in.S3.Versions.Bucket; s.v.SnapshotNumber == 0 && (bucket == in.Ino || bucket != 0 && dir == nil) {
-		if err := s.addVersions(in, line); err != nil {
-			return nil, err
-		}
+	if bucket := in.S3.Versions.Bucket; bucket == in.Ino || bucket != 0 && dir == nil {
+		s.buckets = append(s.buckets, &Walked{Inode: in, Line: line})
 	}
 	denied := s.v.May(in, s.cred, meta.MayWrite)
 	return &Walked{Inode: in, Up: dir, Name: name, Line: line, Depth: depth, Writable: denied == nil}, cmp.Or(meta.FailureOf(denied), s.past.add(in, line), s.stop())
-}
-
-// addVersions adds the old versions of the objects below a folder, if the user owns them or the folder.
-func (s *summing) addVersions(dir *row.Inode, line int) error {
-	return versions.EachBelow(s.v.Rows, dir.Ino, func(old *row.Inode) (bool, error) {
-		if meta.Owns(dir, s.cred) || meta.Owns(old, s.cred) {
-			s.Lines[line].History += old.Alloc
-		}
-		return true, s.stop()
-	})
 }
 
 // pastAtOnce is how many inodes a pastSum collects. The walk brings them in order, so more would save no search.

@@ -3,6 +3,7 @@ package server
 import (
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/proto/metapb"
 )
 
@@ -20,7 +21,7 @@ func (m *mutation) keepAppendOnly() error {
 		}
 		err := s.node.LocalRead(func(v meta.View) (err error) {
 			for j := 0; err == nil && j < len(commit.Files); j++ {
-				err = onlyAppends(v, &commit.Files[j])
+				err = query.OnlyAppends(v, &commit.Files[j])
 			}
 			return err
 		})
@@ -28,31 +29,6 @@ func (m *mutation) keepAppendOnly() error {
 			return s.failure(failure)
 		} else if errno != 0 {
 			m.commands[i].Op = &meta.Refuse{Errno: dfs.Errno(errno)}
-		}
-	}
-	return nil
-}
-
-// onlyAppends fails with EPERM if a commit gives an append-only file other data where it has some.
-func onlyAppends(v meta.View, f *meta.FileCommit) error {
-	attr, err := v.GetAttr(f.Ino)
-	if _, failure := verdict(err); err != nil || f.Move || attr.Flags&dfs.FlagAppendOnly == 0 {
-		return failure
-	}
-	for _, e := range f.Extents {
-		for at := e.Off; at < min(e.End(), attr.Size); {
-			list, _, err := v.Extents(f.Ino, at, 1)
-			if err != nil {
-				return err
-			}
-			if len(list) == 0 || list[0].Off >= e.End() {
-				break
-			}
-			old := list[0]
-			if old.Chunk != e.Chunk || old.Record != e.Record || old.Off-uint64(old.Start) != e.Off-uint64(e.Start) {
-				return dfs.EPERM
-			}
-			at = max(old.End(), at+1)
 		}
 	}
 	return nil

@@ -255,6 +255,13 @@ func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateR
 		if refused != nil && refused[i] && r.Errno == dfs.EINVAL { // else it was carried out before
 			r.Errno = dfs.ENOSPC
 		}
+		if op, is := m.commands[i].Op.(*meta.Rename); is && r.Errno == dfs.EXDEV {
+			if stays, err := l.objects.MustStay(l.ctx, op.Parent, op.Name); err != nil {
+				return nil, err
+			} else if stays {
+				r.Errno = dfs.EBUSY
+			}
+		}
 		m.applied(i, r, out)
 	}
 	if m.req.Leased {

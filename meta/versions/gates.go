@@ -83,10 +83,18 @@ func (k *Key) LeaveFolder(w Writer, dir, parent *row.Inode, now dfs.Time) error 
 		last.Nanos = max(last.Nanos, list[len(list)-1].Nanos)
 	}
 	same := func(n row.FolderNote) bool { return admitTheSame(n, last) }
-	if list = append(slices.DeleteFunc(list, same), last); len(list) > notesMax { // the two oldest become one that admits nobody
-		list = slices.Replace(list, 0, 2, row.FolderNote{Nanos: list[1].Nanos, Mode: dfs.TypeDir})
+	if list = append(slices.DeleteFunc(list, same), last); len(list) > notesMax {
+		list = slices.Replace(list, 0, 2, joined(list[0], list[1]))
 	}
 	return cmp.Or(err, aclErr, w.Set(k.idKey(0), row.EncodeFolderNotes(list)))
+}
+
+// joined returns a note that admits only users whom two notes admit. The folders of a team differ in their owners alone.
+func joined(older, newer row.FolderNote) row.FolderNote {
+	if older.UID, newer.UID = 0, 0; admitTheSame(older, newer) {
+		return newer
+	}
+	return row.FolderNote{Nanos: newer.Nanos, Mode: dfs.TypeDir}
 }
 
 func (k *Key) ownNotes() ([]row.FolderNote, error) {

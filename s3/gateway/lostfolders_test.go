@@ -48,10 +48,11 @@ func TestTeamKeepsTheVersionsOfItsRemovedFolder(t *testing.T) {
 	s, text := newSite(t, Config{}), []byte("text")
 	bob, eve := s.key(&metapb.AccessKey{Id: "bob"}, 1001, "."), s.key(&metapb.AccessKey{Id: "eve"}, 1002, ".")
 	must(t, s.tree.Chmod("box", 0o777), s.root.Put("box?versioning", versioningOf("Enabled")))
+	owner := uint32(1000)
 	// lose removes a folder of another user, with a file that only this folder protects.
 	lose := func(dir, name string, mode fs.FileMode, gid uint32) (version, marker string) {
 		key := dir + "/sub/" + name
-		must(t, s.tree.MkdirAll(dir+"/sub", 0o755), s.tree.Chmod(dir+"/sub", 0o777), s.tree.Chown(dir, 1000, gid), s.tree.WriteFile(key, text, 0o644), s.tree.Chmod(key, 0o666))
+		must(t, s.tree.MkdirAll(dir+"/sub", 0o755), s.tree.Chmod(dir+"/sub", 0o777), s.tree.Chown(dir, owner, gid), s.tree.WriteFile(key, text, 0o644), s.tree.Chmod(key, 0o666))
 		version, marker = versionFrom(t, s.root, http.MethodHead, key, ""), versionFrom(t, s.root, http.MethodDelete, key, "")
 		must(t, s.tree.Chmod(dir, mode), s.tree.Remove(dir+"/sub"), s.tree.Remove(dir))
 		return key + "?versionId=" + version, key + "?versionId=" + marker
@@ -78,6 +79,13 @@ func TestTeamKeepsTheVersionsOfItsRemovedFolder(t *testing.T) {
 		has(t, eve, newer, text)
 		refused(t, errOf(eve.Get(version)), "NoSuchVersion")
 	}
+
+	version, _ = lose("box/turns", "k", 0o770, 1001)
+	for owner = 2000; owner < 2010; owner++ {
+		lose("box/turns", "k", 0o770, 1001)
+	}
+	has(t, bob, version, text)
+	refused(t, errOf(eve.Get(version)), "NoSuchVersion")
 	s.check()
 }
 

@@ -307,7 +307,19 @@ func TestHistoryFollowsAMoveInABucketWithVersions(t *testing.T) {
 	h := newHistory(t)
 	_, client := h.localS3(t)
 	must(t, client.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")))
+	h.run(0, "mkdir box/early; echo secret >box/early/f; mv box/early box/late; dfs snapshot create first",
+		failsWith("dfs purge box/late/f --yes --other-paths", "box/early/f"))
+	h.run(0, "mkdir -p box/du/sub; head -c 3M /dev/urandom >box/du/sub/f; echo >new; mv new box/du/sub/f; sync box/du/sub",
+		"dfs du --depth 2 box | grep du/sub | grep '3.* MiB'; dfs du box/du/sub/f | grep '3.* MiB'")
 	h.run(0, "mkdir -p box/d/sub; echo x >box/d/sub/f; dfs snapshot create s; echo secret >box/d/g; mv box/d box/e; chmod 700 box/e/sub; dfs snapshot create t",
 		failsWith("dfs purge box/e/g --yes --other-paths", "box/d/g"))
 	h.run(1002, "ls .dfs-snapshots/s/box/d; cat .dfs-snapshots/s/box/d/sub/f 2>&1 | grep denied")
+}
+
+func TestMvLeavesNoBucketOrKeyBehind(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir -p other a/site b/home c/plain; touch a/site/f; dfs quota set other --files 1000; dfs s3 bucket add site a/site; dfs s3 key add k --user 0 --path /b/home",
+		"mv a moved; mkdir a; mv a c other; rmdir b/home; mkdir b/home",
+		failsWith("mv moved other", "busy")+failsWith("mv moved/site other", "busy")+failsWith("mv b other", "busy"),
+		"mv moved/site/f other; dfs s3 bucket remove site; mv moved other")
 }
