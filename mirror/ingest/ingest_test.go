@@ -235,7 +235,7 @@ func goesOnWithinAFile(r *rig) {
 	s.cuts.Store(bodyTries - 1)
 	r.run()
 	r.is([]any{r.names("d"), r.stat("d/f").Ino == part.Ino, r.read("d/f") == s.objects["d/f"]}, "[[f] true true]")
-	r.is([]uint32{r.stat("d").Mode & 0o7777, r.stat("d/f").Mode & 0o7777}, []int{0o755, 0o644})
+	r.is([]uint32{r.stat("d").Mode & 0o7777, r.stat("d/f").Mode & 0o7777}, []int{0o700, 0o600}) // a bucket does not say who may read
 }
 
 func hidesAPrivateFolder(r *rig) {
