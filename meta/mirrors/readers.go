@@ -36,7 +36,12 @@ func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorp
 	}
 	closed := func(f meta.Version) bool { return !gate(f).AdmitsAll(access.Exec) }
 	out.Closed, out.ClosedAbove = closed(top), slices.ContainsFunc(above, closed)
-	out.Private, out.PrivateAbove = top.Mode&0o011 == 0, slices.ContainsFunc(above, func(f meta.Version) bool { return f.Mode&0o011 == 0 && f.UID == 0 })
+	rootOnly := func(a dfs.Attr) bool { return a.Mode&0o011 == 0 && a.UID == 0 }
+	out.Private, out.PrivateAbove = rootOnly(top.Attr), slices.ContainsFunc(above, func(f meta.Version) bool { return rootOnly(f.Attr) })
+	if out.GatesAbove = ""; out.Private && out.Created != nil { // the copy gets the mode of that snapshot
+		then, failure := v.At(out.Created.Number).InodeRow(folder)
+		out.Private, err = then != nil && rootOnly(then.Attr), cmp.Or(err, meta.FailureOf(failure))
+	}
 	if out.ClosedAbove && kind == mirrorpb.Copy_BACKUP {
 		var gates []access.Gate
 		for _, f := range above {

@@ -46,7 +46,7 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	case err != nil:
 	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
-	case own.PrivateAbove || !hidden && (r.Closed || !own.Closed):
+	case own.PrivateAbove || !hidden && !own.Closed:
 	default:
 		err = r.ask(mirrorpb.State_OPEN, "the folder gets the mode of its source, and may be open to more users here: close a folder above it to all but root, or run 'dfs mirror accept'")
 		s.MayOpen = hidden && err == nil

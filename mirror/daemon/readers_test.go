@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/virtualtime"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
@@ -260,5 +261,28 @@ func TestCopyAboveAMirrorIsAsOldAsThat(t *testing.T) {
 		if age := time.Duration(made.BehindNanos); age < 10*time.Second {
 			t.Errorf("it is %v old", age)
 		}
+	})
+}
+
+func TestMirrorAsksBeforeItOpensWhatAParentHides(t *testing.T) {
+	for _, set := range []client.SetAttr{{Mode: new(uint32(0o755))}, {UID: new(uint32(7))}} {
+		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+			source.chmod("/top", 0o700)
+			source.chmod("/", 0o700)
+			target.now(id)
+			source.chmod("/top", 0o500) // with this lease, the next change stays in the mount
+			must(source.fs.SetAttr(t.Context(), root, dfs.Ino(source.top), set))
+			target.fails(id, "open to more users")
+		})
+	}
+}
+
+func TestMirrorAsksBeforeItOpensItsEmptyTarget(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		source.chmod("/top", 0o750)
+		target.chmod("/top", 0o700)
+		check(target.fs.Sync(t.Context()))
+		target.fails(target.follow(source, false, 0), "open to more users")
 	})
 }

@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"errors"
+	"os"
 	"time"
 
 	"dfs"
@@ -73,6 +74,14 @@ func standsInForAPrivateParent(r *rig) {
 	r.spec.NewReaders = true
 	r.run()
 	r.is(r.stat("").Mode&0o777, 0o755)
+}
+
+func keepsALockedOutOwnerOut(r *rig) {
+	r.sh("touch f; chmod 700 . ..; chown 7 . || true") // only root can, and any other user owns the parent too
+	for range 2 {
+		r.run()
+		r.is(r.stat("").UID, os.Geteuid())
+	}
 }
 
 func sparesWhatTheBackupNeverHad(r *rig) {

@@ -67,13 +67,15 @@ type job struct {
 	buffers  buffers
 	mounts   mountTable
 
-	going   []string    // the last name that was counted as removed, and such folders above it
-	aside   []string    // see noteAside: the paths without the escape
-	topless bool        // the source says nothing of its top
-	mixed   bool        // a name that the source lacks has stayed
-	private bool        // a folder above the source keeps some users out, and none at or above the target does
-	keeper  uint32      // who owns the target then
-	unsure  atomic.Bool // a file was not copied, and the target may have its last good copy under any name
+	going   []string // the last name that was counted as removed, and such folders above it
+	aside   []string // see noteAside: the paths without the escape
+	topless bool     // the source says nothing of its top
+
+	shutsOwnerOut bool        // a folder above the source may, and none above the target does
+	mixed         bool        // a name that the source lacks has stayed
+	private       bool        // a folder above the source keeps some users out, and none at or above the target does
+	keeper        uint32      // who owns the target then
+	unsure        atomic.Bool // a file was not copied, and the target may have its last good copy under any name
 
 	mu       sync.Mutex
 	listener func(transfer.Event)

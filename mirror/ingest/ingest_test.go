@@ -62,7 +62,7 @@ func TestJobs(t *testing.T) {
 		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile, "fillsNoFolderOfAStranger": fillsNoFolderOfAStranger, "sparesWhatWasExcluded": sparesWhatWasExcluded,
 		"replacesARecreatedFolder": replacesARecreatedFolder, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
 		"standsInForAPrivateParent": standsInForAPrivateParent, "sparesWhatTheBackupNeverHad": sparesWhatTheBackupNeverHad,
-		"sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
+		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {

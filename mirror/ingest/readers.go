@@ -201,9 +201,11 @@ func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 // lookAbove decides whether the target must do the work of the closed folders above the source. It gets the owners of the
 // source's top, and of those folders.
 func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
-	j.private = len(closedBy) > 0 && !j.NewReaders && !j.targetIsClosed(ctx, owner)
+	j.private = len(closedBy) > 0 && !j.NewReaders && !j.isClosed(ctx, j.top, owner)
 	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
 		j.keeper = owner
+	} else if parent, err := j.parentOf(ctx, j.top.Ino); owner != 0 && !j.NewReaders {
+		j.shutsOwnerOut = j.private || len(j.missing) == 0 && (err != nil || !j.isClosed(ctx, parent, owner))
 	}
 }
 
@@ -219,6 +221,10 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 		} else if err != nil {
 			return cli.Refusedf("the target: %v. %s", err, next)
 		}
+	}
+	if j.shutsOwnerOut && top.Mode&0o055 == 0 && !j.isOriginal(top, &j.top) {
+		note("the target belongs to root, because a folder above the original may keep its owner %d out", top.UID)
+		top.UID = 0
 	}
 	switch {
 	case j.private && j.targetHasFiles() && j.isOriginal(top, &j.top):
@@ -254,9 +260,9 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 	}
 }
 
-// targetIsClosed reports whether the target, or a folder above it, admits only root and one user. A group may have any members.
-func (j *job) targetIsClosed(ctx context.Context, user uint32) bool {
-	for at := j.top; at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user; {
+// isClosed reports whether a folder, or one above it, admits only root and one user. A group may have any members.
+func (j *job) isClosed(ctx context.Context, at dfs.Attr, user uint32) bool {
+	for at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user {
 		parent, err := j.parentOf(ctx, at.Ino)
 		if err != nil || at.Ino == j.fs.Root() {
 			return false

@@ -145,9 +145,13 @@ func (b *backup) open(ctx context.Context) error {
 	if b.Delete && b.ownIDs && b.targetHasFiles() && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
 		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
 	}
-	if slices.ContainsFunc(b.above, func(g access.Gate) bool { return !g.AdmitsAll(access.Exec) }) {
-		b.lookAbove(ctx, top.UID, []uint32{0})
+	var closedBy []uint32
+	for _, g := range b.above {
+		if !g.AdmitsAll(access.Exec) {
+			closedBy = append(closedBy, g.UID)
+		}
 	}
+	b.lookAbove(ctx, top.UID, closedBy)
 	if b.lacks = exclude.FromTags(exclude.Tags(settings.Lacks(b.settings)), string(b.Only)); len(b.lacks) > 0 {
 		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}

@@ -2569,7 +2569,7 @@ type HoldReply struct {
 	Path          []byte                 `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
 	Closed        bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                  // the folder keeps some users out
 	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"`     // a folder above it does
-	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`                               // only its owner can enter the folder
+	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`                               // only root can enter the folder
 	PrivateAbove  bool                   `protobuf:"varint,12,opt,name=private_above,json=privateAbove,proto3" json:"private_above,omitempty"` // a folder above it admits only root
 	GatesAbove    string                 `protobuf:"bytes,15,opt,name=gates_above,json=gatesAbove,proto3" json:"gates_above,omitempty"`        // for a backup with closed_above: access.FormatGates of those folders, unless that is long
 	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                            // the newest one

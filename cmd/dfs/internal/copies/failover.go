@@ -63,6 +63,7 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 		fmt.Fprintln(hints, "The source was demoted then. So no change is lost, unless it has become writable or got other settings since it last answered.")
 	} else {
 		fmt.Fprintln(hints, "warning: later changes are not here, and the source may still take writes: stop its programs")
+		fmt.Fprintln(hints, "If this folder has rejoined, the snapshot before-rejoin-… has the changes that never left it.")
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
 	if req.Snapshot != 0 || len(c.State.Settings) == 0 {
