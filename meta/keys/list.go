@@ -283,7 +283,7 @@ func (k *Bucket) Describe(keys []Listed) error {
 			return false, err
 		}
 		for _, x := range same {
-			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, k.timeOf(x, &in.Attr), in.UID
+			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, k.timeOf(x, in), in.UID
 			if x.Change = in.Change; !x.Old {
 				x.Since, x.Version = max(object.Since(&in.Attr, digest), x.moved, in.MovedAt), k.idOf(in)
 				k.show(x.Key, in)

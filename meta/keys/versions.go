@@ -141,7 +141,11 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 
 // timeOf returns the mtime of a version if that fits between its neighbours, else about when it came. A mount can set any mtime,
 // and clients choose by these times which versions to restore or delete.
-func (k *Bucket) timeOf(x *Listed, a *dfs.Attr) int64 {
+func (k *Bucket) timeOf(x *Listed, in *row.Inode) int64 {
+	a := in.Attr
+	if k.listsVersions && a.IsFile() && !in.S3.Versions.Grown { // touch(1) makes no version younger
+		a.Mtime.Sec = min(a.Mtime.Sec, in.DataTime().Sec)
+	}
 	end := a.Ctime.Sec
 	if x.Old {
 		end = x.Since

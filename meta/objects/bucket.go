@@ -129,7 +129,7 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 	if g := l.group.Guard(); g.Allows() {
 		*out.IdleBefore = g.Calendar().Before(time.Duration(req.IdleNanos)).Unix()
 	}
-	return out, l.group.ReadLong(ctx, func(v meta.View) (err error) {
+	err = l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		out.Next, err = eachOnPage(v, meta.BucketTable, req.From, func(e meta.Entry) error {
 			b := &metapb.Bucket{}
 			err := proto.Unmarshal(e.Value, b)
@@ -144,4 +144,5 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 		})
 		return err
 	})
+	return out, cmp.Or(err, l.dropLeftGroups(ctx, out.Buckets...))
 }

@@ -134,6 +134,9 @@ func (s *Service) Registered(ctx context.Context, req *metapb.RegisteredRequest)
 	}
 	if bucket.Name == string(req.Bucket) && seenFrom(root, bucket) {
 		out.Bucket = bucket
+		if err := l.dropLeftGroups(ctx, bucket); err != nil {
+			return nil, err
+		}
 	}
 	if path, inside := object.Below(root, string(key.Actor.GetPath())); inside && key.Id == string(req.AccessKey) && !isRevoked(l.group, key) && (req.ObeysPolicy || len(key.Policy) == 0) {
 		authority, err := l.cfg.Certs.Sealer(ctx)

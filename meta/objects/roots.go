@@ -23,6 +23,8 @@ type rootsAfter struct {
 	changes uint64
 	keys.Roots
 	following map[root]bool // those that follow their folder
+
+	keysOf map[uint32][]membership // by user
 }
 
 // root is a folder, and its path in the registry.
@@ -37,11 +39,14 @@ func (l *Leader) allRoots(ctx context.Context) (*rootsAfter, error) {
 	if known := l.roots.known.Load(); known != nil && known.changes == changes {
 		return known, nil
 	}
-	all := &rootsAfter{changes, keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, map[root]bool{}}
+	all := &rootsAfter{changes, keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, map[root]bool{}, map[uint32][]membership{}}
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	for table, into := range map[uint32]proto.Message{meta.AccessKeyTable: key, meta.BucketTable: bucket} {
 		_, err := l.eachEntry(ctx, table, func(e meta.Entry) error {
 			err := proto.Unmarshal(e.Value, into)
+			if cred := key.Actor.GetCred(); table == meta.AccessKeyTable && cred != nil {
+				all.keysOf[cred.Uid] = append(all.keysOf[cred.Uid], membership{append([]uint32{cred.Gid}, cred.Groups...), key.Ends})
+			}
 			for _, r := range [...]root{{key.Actor.GetFolder(), string(key.Actor.GetPath())}, {bucket.Folder, string(bucket.Path)}} {
 				if all.Paths[r.path], all.Folders[r.folder] = true, true; r.folder != 0 {
 					all.following[r] = true

@@ -2,13 +2,14 @@ package query
 
 import (
 	"cmp"
+	"path"
+	"strings"
+
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
 	"dfs/meta/versions"
 	"dfs/object"
-	"path"
-	"strings"
 )
 
 // addVersions adds each old version of an object to the deepest line on the way to its key.

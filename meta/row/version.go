@@ -18,6 +18,7 @@ type VersionMarks struct {
 	Lock     object.Lock
 	LockedAt int64    // the second in which its retention began
 	Wrote    dfs.Time // see Inode.DataTime; zero: the ctime
+	Grown    bool     // it has had appends since Wrote
 
 	Hollow  bool   // a folder without any key in or below it. The order index of its parent lacks it
 	Hollows uint64 // how many of its subfolders are hollow
@@ -41,7 +42,7 @@ func bit(is bool) byte {
 
 func (m *VersionMarks) encode(b []byte) []byte {
 	b = binary.AppendUvarint(AppendString(binary.AppendUvarint(b, uint64(m.Bucket)), m.Key), uint64(m.ID))
-	has := bit(m.Lock.Hold) | bit(m.Lock.HoldOff)<<1 | bit(m.Wrote != dfs.Time{})<<2 | bit(m.Hollow)<<3 | bit(m.Hollows != 0)<<4
+	has := bit(m.Lock.Hold) | bit(m.Lock.HoldOff)<<1 | bit(m.Wrote != dfs.Time{})<<2 | bit(m.Hollow)<<3 | bit(m.Hollows != 0)<<4 | bit(m.Grown)<<5
 	b = binary.AppendVarint(binary.AppendVarint(append(b, byte(m.Lock.Mode), has), m.Lock.Until), m.LockedAt)
 	if m.Wrote != (dfs.Time{}) {
 		b = AppendTime(b, m.Wrote)
@@ -61,7 +62,7 @@ func (m *VersionMarks) read(d *decoder) {
 	m.Bucket, m.Key, m.ID = dfs.Ino(d.Uvarint()), d.String(object.KeyMax), object.VersionID(d.Uvarint())
 	mode, has := d.Byte(), d.Byte()
 	m.Lock, m.LockedAt = object.Lock{Mode: object.Mode(mode), Hold: has&1 != 0, HoldOff: has&2 != 0, Until: d.Varint()}, d.Varint()
-	if has&4 != 0 {
+	if m.Grown = has&32 != 0; has&4 != 0 {
 		m.Wrote = d.Time()
 	}
 	if m.Hollow = has&8 != 0; has&16 != 0 {
@@ -78,7 +79,7 @@ func (m *VersionMarks) read(d *decoder) {
 func (in *Inode) DataTime() dfs.Time { return cmp.Or(in.S3.Versions.Wrote, in.Ctime) }
 
 func (in *Inode) keepDataTime() {
-	if in.S3.Versioned && in.S3.Versions.ID == 0 && in.Written != 0 {
+	if in.S3.Versioned && in.Written != 0 {
 		in.S3.Versions.Wrote = in.DataTime()
 	}
 }

@@ -122,11 +122,16 @@ func rests(in *row.Inode, now dfs.Time) bool {
 // pauseSeconds is the longest pause that counts as a part of the first writing of a file.
 const pauseSeconds = 10
 
-// Spoils reports whether a change from an offset on ends a finished version that is not settled. A young file is finished once
-// it has rested for longer than its writing took. That time doubles with each such version, so a database gets only a few.
-func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
+// pauses reports whether a file has rested for longer than its writing took. That time doubles with each version that a pause
+// causes, so a database gets only a few.
+func pauses(in *row.Inode, now dfs.Time) bool {
 	wrote := in.DataTime().Sec
-	if from < in.Size && in.S3.Versioned && now.Sec-wrote >= min(max(wrote-in.Btime.Sec, pauseSeconds), restSeconds) {
+	return in.S3.Versioned && in.Size > 0 && now.Sec-wrote >= min(max(wrote-in.Btime.Sec, pauseSeconds), restSeconds)
+}
+
+// Spoils reports whether a change from an offset on ends a finished version that is not settled.
+func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
+	if from < in.Size && pauses(in, now) {
 		return true, nil
 	}
 	return predates(r, in)
@@ -136,10 +141,10 @@ func Spoils(r Reader, in *row.Inode, from uint64, now dfs.Time) (bool, error) {
 // there, so the next overwrite must keep them.
 func NoteWrite(in *row.Inode, from uint64, now dfs.Time) {
 	var wrote dfs.Time
-	if from >= in.Size && rests(in, now) {
+	if from >= in.Size && pauses(in, now) {
 		wrote = in.DataTime()
 	}
-	in.S3.Versions.Wrote = wrote
+	in.S3.Versions.Wrote, in.S3.Versions.Grown = wrote, wrote != dfs.Time{}
 }
 
 // IsFinished reports whether a file keeps a version when it gets another name.

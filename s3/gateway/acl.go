@@ -163,6 +163,8 @@ func (r *request) putObjectACL() error {
 		return err
 	case b.uid() != 0 && b.uid() != o.Attr.UID:
 		return denied("Only the user that owns the file may change its ACL.")
+	case text != "" && o.Xattr(aclXattr) != "" && hasLinks(o):
+		return errLinked
 	case text != "" && o.Closed:
 		return denied("The mode of the file or of a folder keeps others out, so an ACL would open nothing. On a mount, give the file o+r and its folders o+x.")
 	}

@@ -3,7 +3,9 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -12,6 +14,7 @@ import (
 	"github.com/versity/versitygw/s3err"
 	"github.com/versity/versitygw/s3response"
 
+	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
 )
@@ -105,10 +108,13 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		}
 		digest.ETag = cmp.Or(digest.ETag, from.ETag()) // without one, its metadata would not count
 		var o *objects.Object
-		if same && from.Attr.IsFile() && from.Version == 0 {
-			t.Xattrs = withXattr(t.Xattrs, object.UploadXattr, from.Xattr(object.UploadXattr)) // a purge finds the parts by it
-			o, err = b.Relabel(r.ctx, &t, digest, from.Object)
-		} else {
+		// The file stays, for the programs that have it open. Hard links must keep their metadata, and an old version has no name.
+		stays := same && from.Attr.IsFile() && from.Attr.Nlink == 1
+		if own := t; stays {
+			own.Xattrs = withXattr(slices.Clone(t.Xattrs), object.UploadXattr, from.Xattr(object.UploadXattr)) // a purge finds the parts by it
+			o, err = b.Relabel(r.ctx, &own, digest, from.Object)
+		}
+		if !stays || from.Version != 0 && errors.Is(err, dfs.EACCES) { // a new version needs only the folder
 			o, err = b.Join(r.ctx, t, digest, from.Range(0, t.Size))
 		}
 		if err == nil {

@@ -81,7 +81,7 @@ func (s *site) key(k *metapb.AccessKey, uid uint32, folder string) *s3client.Cli
 	info, err := s.tree.Stat(folder)
 	must(s.t, err)
 	k.Name, k.Secret, k.Folder = k.Id, cmp.Or(k.Secret, k.Id+"-secret"), uint64(info.Sys().(*dfs.Attr).Ino)
-	k.Actor = &metapb.Actor{Cred: &metapb.Cred{Uid: uid, Gid: uid}, Umask: cmp.Or(k.Actor.GetUmask(), 0o022)}
+	k.Actor = &metapb.Actor{Cred: &metapb.Cred{Uid: uid, Gid: uid, Groups: k.Actor.GetCred().GetGroups()}, Umask: cmp.Or(k.Actor.GetUmask(), 0o022)}
 	must(s.t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 		return errOf(metapb.NewObjectsClient(conn).AddAccessKey(ctx, k))
 	}))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"mime"
+	"net/http"
 	"net/url"
 	"path"
 	"slices"
@@ -158,6 +159,9 @@ func (*calls) PutObjectTagging(ctx context.Context, _, _, _ string, tags map[str
 	if err != nil {
 		return err
 	}
+	if hasLinks(o) && !maps.Equal(tags, decodePairs(o.Xattr(tagsXattr))) {
+		return errLinked
+	}
 	err = r.setXattr(o, tagsXattr, encodePairs(tags))
 	switch {
 	case err != nil:
@@ -168,6 +172,11 @@ func (*calls) PutObjectTagging(ctx context.Context, _, _, _ string, tags map[str
 	}
 	return err
 }
+
+// errLinked refuses a change that would reach other keys, and with it their lifecycle rules and policies.
+var errLinked = refusal(http.StatusConflict, "InvalidObjectState", "This file shares its tags and ACL with its hard links. First copy the object onto itself, which gives it a file of its own.")
+
+func hasLinks(o *objects.Object) bool { return o.Attr.IsFile() && o.Attr.Nlink > 1 }
 
 // setXattr changes an extended attribute of an object. An empty value removes it.
 func (r *request) setXattr(o *objects.Object, name, value string) (err error) {
