@@ -19,8 +19,7 @@ type walk struct {
 // sighting is the last use of a name in a folder.
 type sighting struct {
 	ctime   dfs.Time
-	at      int64
-	changes bool // the folder got that ctime while programs used it
+	changes bool // the folder got that ctime while programs used it, and soon after the one before. A new tree changes its parent once
 }
 
 // step counts a name in a folder, and reports whether it is part of a walk.
@@ -30,9 +29,9 @@ func (w *walk) step(now int64, folder dfs.Ino, ctime dfs.Time) bool {
 	}
 	s, seen := w.folders[folder]
 	if seen && s.ctime != ctime {
-		w.names, s.changes = 0, true
+		w.names, s.changes = 0, ctime.Time().Sub(s.ctime.Time()) < sharedQuiet
 	}
 	w.names, w.last = w.names+1, now
-	w.folders[folder] = sighting{ctime, now, s.changes}
+	w.folders[folder] = sighting{ctime, s.changes}
 	return w.names > walkNames && !s.changes
 }
