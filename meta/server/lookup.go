@@ -432,6 +432,7 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		list, err = s.list(v, req)
 		return err
 	})
+	var extents map[dfs.Ino][]dfs.Extent
 	if err == nil && req.Plus {
 		inos := l.leases.Available(inodes(&list))
 		var more []*metapb.Lease
@@ -449,7 +450,7 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 			return nil, err
 		}
 		leases = append(leases, more...)
-		if err := s.attributes(ctx, &list, func(ino dfs.Ino) bool { return len(inos) == len(list.Entries) || slices.Contains(inos, ino) }); err != nil {
+		if extents, err = s.attributes(ctx, &list, req.Extents, func(ino dfs.Ino) bool { return len(inos) == len(list.Entries) || slices.Contains(inos, ino) }); err != nil {
 			return nil, err
 		}
 	}
@@ -457,23 +458,7 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		errno, err := verdict(err)
 		return &metapb.ReadDirReply{Errno: errno}, err
 	}
-	out := listing(&list, leases)
-	if req.Extents && dfs.Ino(req.Ino).InSnapshot() {
-		err = s.read(ctx, func(v meta.View) error { return addExtents(v, &list, out) })
-	}
-	return out, err
-}
-
-// addExtents gives the small files of a listing their extents. It needs no leases, because they are in a snapshot.
-func addExtents(v meta.View, list *meta.Listing, out *metapb.ReadDirReply) error {
-	for i := range list.Entries {
-		extents, err := allExtents(v, &list.Entries[i].Attr)
-		if _, failure := verdict(err); failure != nil {
-			return failure
-		}
-		out.Entries[i].Extents = rpc.ExtentsToProto(extents)
-	}
-	return nil
+	return listing(&list, extents, leases), nil
 }
 
 // prefetchDir is ReadDir for a client that expects requests for the entries. It grants speculative leases.
@@ -495,18 +480,19 @@ func (s *Server) prefetchDir(ctx context.Context, req *metapb.ReadDirRequest) (*
 		}
 		return err
 	})
+	var extents map[dfs.Ino][]dfs.Extent
 	if err == nil {
 		// If other sessions use the folder, they are likely to use the files too.
 		more := l.leases.GrantSpeculative(session, !leases[0].Exclusive, inodes(&list)...)
 		under := leasedInodes(more)
 		leases = append(leases, more...)
-		err = s.attributes(ctx, &list, func(ino dfs.Ino) bool { return under[ino] })
+		extents, err = s.attributes(ctx, &list, req.Extents, func(ino dfs.Ino) bool { return under[ino] })
 	}
 	if err != nil {
 		errno, err := verdict(err)
 		return &metapb.ReadDirReply{Errno: errno, End: true}, err
 	}
-	out := listing(&list, leases)
+	out := listing(&list, extents, leases)
 	out.Attr = rpc.AttrToProto(&dir)
 	return out, nil
 }
@@ -518,13 +504,13 @@ func (s *Server) list(v meta.View, req *metapb.ReadDirRequest) (meta.Listing, er
 }
 
 // listing makes the reply.
-func listing(list *meta.Listing, leases []*metapb.Lease) *metapb.ReadDirReply {
+func listing(list *meta.Listing, extents map[dfs.Ino][]dfs.Extent, leases []*metapb.Lease) *metapb.ReadDirReply {
 	out := &metapb.ReadDirReply{Entries: make([]*metapb.DirEntry, 0, len(list.Entries)), End: list.End, Parent: uint64(list.Parent), Leases: leases}
 	for i := range list.Entries {
 		e := &list.Entries[i]
 		p := &metapb.DirEntry{Name: []byte(e.Name), Ino: uint64(e.Ino), Type: e.Type, Cookie: e.Cookie}
 		if e.Attr.Ino != 0 {
-			p.Attr = rpc.AttrToProto(&e.Attr)
+			p.Attr, p.Extents = rpc.AttrToProto(&e.Attr), rpc.ExtentsToProto(extents[e.Ino])
 		}
 		out.Entries = append(out.Entries, p)
 	}
@@ -541,15 +527,19 @@ func inodes(list *meta.Listing) []dfs.Ino {
 }
 
 // attributes adds attributes to a listing, of all entries or of those that which selects. An inode that was removed
-// since gets none.
-func (s *Server) attributes(ctx context.Context, list *meta.Listing, which func(dfs.Ino) bool) error {
-	return s.read(ctx, func(v meta.View) error {
+// since gets none. withExtents also returns the extents that small files have with those attributes.
+func (s *Server) attributes(ctx context.Context, list *meta.Listing, withExtents bool, which func(dfs.Ino) bool) (map[dfs.Ino][]dfs.Extent, error) {
+	extents := map[dfs.Ino][]dfs.Extent{}
+	return extents, s.read(ctx, func(v meta.View) error {
 		for i := range list.Entries {
 			e := &list.Entries[i]
 			if which != nil && !which(e.Ino) {
 				continue
 			}
 			attr, err := v.GetAttr(e.Ino)
+			if err == nil && withExtents {
+				extents[e.Ino], err = allExtents(v, &attr)
+			}
 			if _, failure := verdict(err); failure != nil {
 				return failure
 			}

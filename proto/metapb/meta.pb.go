@@ -5876,7 +5876,7 @@ type ReadDirRequest struct {
 	// which other sessions have exclusive leases, and nothing when the folder is one of these.
 	Hint          bool   `protobuf:"varint,6,opt,name=hint,proto3" json:"hint,omitempty"`
 	PlusOptional  bool   `protobuf:"varint,7,opt,name=plus_optional,json=plusOptional,proto3" json:"plus_optional,omitempty"` // the client can do without some attributes, as a kernel can
-	Extents       bool   `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                               // with plus, in a snapshot: with the extents of small files
+	Extents       bool   `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                               // with plus: with the extents of small files
 	Session       uint64 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                              // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -88,5 +89,55 @@ func TestLookupInASnapshotSaysWhichAttributesAFolderLacks(t *testing.T) {
 		c.ok(u.fs.SetXattr(t.Context(), root, dir, "user.a", []byte("x"), 0))
 		c.folderSnapshot(set, "s")
 		c.ok(errorOf(u.fs.GetXattr(t.Context(), root, enter(), "user.a")))
+	})
+}
+
+// pack reads a folder of a data set as tar does on a mount: first all names, of which only the first part has attributes.
+func (u user) pack(dir dfs.Ino) {
+	var entries []dfs.Entry
+	for cookie, end := uint64(0), false; !end; cookie = entries[len(entries)-1].Cookie {
+		list, err := u.fs.ReadDir(u.t.Context(), root, dir, cookie, 200, cookie == 0)
+		u.ok("list", err)
+		entries, end = append(entries, list.Entries...), list.End
+	}
+	for _, e := range entries {
+		i, err := strconv.Atoi(e.Name)
+		u.ok("name", err)
+		u.contents(u.find(dir, e.Name), numbered(i, 0, sampleBytes))
+	}
+}
+
+func TestPackingALargeFolderOfASnapshotTakesFewCalls(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const files = 600
+		dir := c.dataSet(t, 1, files)[0]
+		u := user{t, "tar", c.Client()}
+		u.fs.SetInvalidator(&attrCache{})
+		c.folderSnapshot(u.find(dfs.RootIno, "set"), "s")
+		time.Sleep(3 * time.Second)
+		u.pack(u.find(u.find(dir, dfs.SnapshotsLongName), "s"))
+		if t.Logf("%d calls", u.fs.Stats().Asked); u.fs.Stats().Asked > files/10 {
+			t.Error("want 0.1 for each file at most")
+		}
+	})
+}
+
+func TestPackingATreeBeyondTheCacheTakesFewCalls(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const folders, each = 60, 50
+		dirs := c.dataSet(t, folders, folders*each)
+		u, _ := c.frugal(t, "tar")
+		for i := range folders {
+			u.pack(dirs[i*23%folders]) // in another order than they were made in
+			time.Sleep(time.Millisecond)
+		}
+		if t.Logf("%d calls", u.fs.Stats().Asked); u.fs.Stats().Asked > folders*each/5 {
+			t.Error("want 0.2 for each file at most")
+		}
+		listed := u.list(dirs[0])["0"].Ino
+		other := user{t, "writer", c.Client()}
+		f := other.open(listed, oWrite)
+		c.ok(errorOf(f.Write(t.Context(), numbered(0, 1, sampleBytes), 0)))
+		u.contents(listed, numbered(0, 1, sampleBytes))
 	})
 }

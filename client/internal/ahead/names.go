@@ -18,7 +18,7 @@ func (p *Follower) CountLookup(parent dfs.Ino, cookie uint64) {
 	defer l.Mu.Unlock()
 	var f predict.LeasedFolder
 	if n := l.Entry(parent); n != nil {
-		f = predict.LeasedFolder{Leased: true, Entries: n.Attr.Size, Crowded: l.Crowded()}
+		f = predict.LeasedFolder{Leased: true, Entries: n.Attr.Size, Room: l.Room(), Crowded: l.Crowded()}
 	}
 	p.Advice.LookedUp(parent, f, cookie)
 }
@@ -123,6 +123,8 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
 	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.Old.BeginList(ctx, req)
+	// A full cache has no room for the neighbours by number, which a walk in the order of the listings would not use soon.
+	req.Extents = req.Extents || req.Plus && !folder.IsHidden() && p.crowded() && p.WantsExtents()
 	at, reply, err := queue.Query(ctx, p.Changes, about, metapb.MetaClient.ReadDir, request)
 	if err == nil && lease.LacksChanges(p.Leases, reply.Entries) {
 		at, reply, err = queue.Query(ctx, p.Changes, lease.Anything, metapb.MetaClient.ReadDir, request)
@@ -135,6 +137,9 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 		if e.Attr != nil {
 			attr := rpc.AttrFromProto(e.Attr)
 			p.Leases.CacheAttr(at, &attr)
+			if len(e.Extents) > 0 {
+				p.Leases.CacheExtents(at, &attr, e.Extents)
+			}
 			p.NoteAttr(attr)
 			p.Old.Put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, e.Extents)
 		}

@@ -29,7 +29,7 @@ type near struct {
 // ReadsSmall notes that a program reads a small file.
 func (p *Follower) ReadsSmall() { p.near.reads.Store(nearReads) }
 
-// WantsExtents counts a lookup, and reports whether its reply should bring the file's extents.
+// WantsExtents counts a lookup or a listing, and reports whether its reply should bring extents.
 func (p *Follower) WantsExtents() bool { return p.near.reads.Add(-1) >= 0 }
 
 // Paid notes that a program has used prefetched extents.
@@ -48,9 +48,7 @@ func (p *Follower) PrefetchNear(ctx context.Context, ino dfs.Ino) bool {
 	if w == 0 || !heuristic.Near.On() || !p.Leases.Valid() {
 		return false
 	}
-	p.Leases.Mu.Lock()
-	crowded := p.Leases.Crowded()
-	p.Leases.Mu.Unlock()
+	crowded := p.crowded()
 	// While the cache has room, a program may still come to all of them, in any order.
 	if p.near.thrift.Earn(1, predict.NearMost*2); crowded && !p.near.thrift.Spend(int64(w)) {
 		return false
@@ -74,6 +72,12 @@ func (p *Follower) PrefetchNear(ctx context.Context, ino dfs.Ino) bool {
 		p.Fetcher.PrefetchPacked(packed)
 	}
 	return true
+}
+
+func (p *Follower) crowded() bool {
+	p.Leases.Mu.Lock()
+	defer p.Leases.Mu.Unlock()
+	return p.Leases.Crowded()
 }
 
 // begin joins a request about ino that is under way. Else the caller makes one about [from, to),

@@ -55,7 +55,7 @@ func (a *Advisor) LookedUp(parent dfs.Ino, f LeasedFolder, cookie uint64) {
 	}
 	s.asked++
 	// Cookies are hashes of 63 bits, so they are spread evenly.
-	if s.steps++; f.Entries <= ListMost || cookie <= s.cookie || cookie-s.cookie > math.MaxInt64/f.Entries*listStep {
+	if s.steps++; f.Entries <= min(ListMost, f.Room) || cookie <= s.cookie || cookie-s.cookie > math.MaxInt64/f.Entries*listStep {
 		s.steps = 0
 	}
 	s.cookie = cookie

@@ -64,13 +64,17 @@ func (w *walks) set(folder dfs.Ino, next walk) {
 	w.pages[folder] = next
 }
 
-// BeginList is Begin for a program's listing. It completes the request.
+// BeginList is Begin for a program's listing. It completes the request. A listing of mere names is not cached: its files would
+// lack their extents, and no unknown name would bring them.
 func (c *Cache) BeginList(ctx context.Context, req *metapb.ReadDirRequest) uint64 {
 	under := c.acquire(ctx, dfs.Ino(req.Ino))
 	if req.Extents = req.Plus && under != 0; under != 0 && req.Cookie == 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.walks.pages, dfs.Ino(req.Ino))
+	}
+	if !req.Plus {
+		return 0
 	}
 	return under
 }
