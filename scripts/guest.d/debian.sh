@@ -133,9 +133,9 @@ with_recipe() {
   sed -n '/^```sh$/,/^```$/{/^```/!p}' "$repository/docs/manual/encrypt-disks.md" >"$root/opt/recipe"
 }
 
-# disks_test [PACKAGES] follows the manual on one machine. Then it searches the disks for a word of the files.
+# disks_test [PACKAGES] follows the manual on one machine. Then it searches the disks for the name and the data of a file.
 disks_test() {
-  local name options word=secret-$RANDOM$RANDOM packages=${1:-$dir/packages}
+  local name options word=secret-$RANDOM$RANDOM file=name-$RANDOM$RANDOM packages=${1:-$dir/packages}
   (($#)) || { rm -rf "$packages" && "$repository/scripts/package" --out "$packages" --arch amd64 --formats deb; }
   options=$(grep -o 'disk-cache=.*' "$repository/docs/manual/encrypt-disks.md")
   for name in master data cache plain; do
@@ -149,17 +149,19 @@ disks_test() {
   run "umount /mnt/dfs && sed -i '/fuse.dfs/s|_netdev|&,$options|' /etc/fstab && mkfs.ext4 -q /dev/vde && mkdir /srv/big && echo '/dev/vde /srv/big ext4 nofail 0 2' >>/etc/fstab"
   run 'systemctl daemon-reload && mount /srv/big && systemctl start /mnt/dfs && dfs setup disk add /srv/big --class hdd --timeout 2m'
   await 'dfs policy set --root / copies=1 && dfs status'
-  run "cd /mnt/dfs && mkdir old && yes $word | head -c 2000000 >$word && yes aged-file | head -c 2000000 >old/f && cp -r /etc/systemd . && dfs policy age old --after 1s copies=1,on=hdd"
+  run "cd /mnt/dfs && mkdir old && yes $word | head -c 2000000 >$file && yes aged-file | head -c 2000000 >old/f && cp -r /etc/systemd . && dfs policy age old --after 1s copies=1,on=hdd"
   await 'dfs where /mnt/dfs/old/f | tail -n 1 | grep chunk-guest-hdd'
   boot_again
   run "dfs cache warm /mnt/dfs && yes aged-file | head -c 2000000 | cmp - /mnt/dfs/old/f && dfs setup check && dfs status && dfs disks list"
   await 'dfs disks list | grep "/srv/disk1 .* default  *yes" && dfs disks list | grep "/srv/big .* hdd  *no"'
-  await "grep -rq $word /var/cache/dfs && grep -rq $word /srv/disk1 && grep -rq $word /var/lib/dfs"
+  await "grep -rq $word /var/cache/dfs && grep -rq $word /srv/disk1 && grep -rq $file /var/lib/dfs"
   run 'umount /mnt/dfs && dpkg --purge dfs-server dfs >/dev/null && ! systemctl is-active --quiet dfs-chunk@hdd && test ! -e /etc/dfs && systemctl poweroff --no-block'
   while live; do sleep 0.2; done
   has_word() { tar --sparse -cf - -C "$dir" "${@:2}" | grep -czF "$1" >/dev/null; }
   has_word aged-file plain.disk || die "the search does not find the file on the plain disk"
-  if has_word "$word" disk {master,data,cache,plain}.disk; then die "a disk has the name or the data of a file in clear"; fi
+  if has_word "$word" disk {master,data,cache,plain}.disk; then die "a disk has the data of a file in clear"; fi
+  # The plain disk has a metadata backup, as the manual warns.
+  if has_word "$file" disk {master,data,cache}.disk; then die "a disk has the name of a file in clear"; fi
   echo "only the plain disk has a file in clear"
 }
 
