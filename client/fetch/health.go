@@ -13,6 +13,7 @@ import (
 const (
 	hedgeMin     = 5 * time.Millisecond // a read that takes longer may also try another server; twice that for each class of size
 	hedgeMax     = 500 * time.Millisecond
+	hedgeBusy    = readTimeout / 2       // in place of hedgeMax while all servers are slow
 	hedgeUnknown = 50 * time.Millisecond // the same as long as no server has answered
 	hedgeFactor  = 4                     // times the usual time of the fastest server
 
@@ -179,7 +180,15 @@ func (h *health) hedge(all []source, k, bytes int, now time.Time) time.Duration 
 	if d, ok := h.usualOfLocked(all, k, class, now); ok {
 		bound = hedgeFactor * d
 	}
-	return min(max(bound, hedgeMin<<class), hedgeMax)
+	// If even the fastest server has a long queue, second reads would only double the load.
+	limit := hedgeBusy
+	for _, src := range all {
+		if src.rank < rankFailed {
+			d, _ := h.usualOfLocked([]source{src}, 1, class, now)
+			limit = min(limit, max(hedgeFactor*d, hedgeMax))
+		}
+	}
+	return min(max(bound, hedgeMin<<class), limit)
 }
 
 // mayHedge takes one of the allowed hedges, if there is one.

@@ -81,3 +81,29 @@ func TestServersAreSlowWithinTheirClass(t *testing.T) {
 		t.Error("want only the sick hard disk to come last")
 	}
 }
+
+func TestReadsWaitLongerOnlyWhileAllServersAreSlow(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		usual []time.Duration // 0: not measured
+		k     int
+		want  time.Duration
+	}{
+		{[]time.Duration{900 * ms, 400 * ms, 600 * ms}, 1, 1600 * ms},
+		{[]time.Duration{900 * ms, 900 * ms, 900 * ms}, 2, hedgeBusy},
+		{[]time.Duration{900 * ms, 900 * ms, 0}, 1, hedgeMax},
+		{[]time.Duration{900 * ms, 900 * ms, 10 * ms}, 1, 40 * ms},
+		{[]time.Duration{900 * ms, 900 * ms, 10 * ms}, 2, hedgeMax},
+	} {
+		h, now := newHealth(), time.Now()
+		var all []source
+		for i, d := range c.usual {
+			if all = append(all, source{server: dfs.NodeID(i + 1)}); d > 0 {
+				h.answered(all[i].server, dfs.RecordBytes, d, now)
+			}
+		}
+		if got := h.hedge(all, c.k, dfs.RecordBytes, now); got != c.want {
+			t.Errorf("%d of servers that take %v: a second read after %v, want %v", c.k, c.usual, got, c.want)
+		}
+	}
+}
