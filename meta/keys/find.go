@@ -45,7 +45,7 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 		return o, err
 	}
 	k.show(key, in)
-	if o.lostGate, o.MovedAt = lostGate, max(w.MovedAt(), k.movedAt, in.MovedAt); o.Version != 0 {
+	if o.lostGate, o.MovedAt = lostGate, max(w.MovedAt(), k.movedAt, in.KeyedAt()); o.Version != 0 {
 		o.Lock = in.S3.Versions.Lock
 	}
 	o.Closed = lostGate || !meta.LetsOthers(in, meta.MayRead) || slices.ContainsFunc(append(w.Folders, k.top), func(dir *row.Inode) bool { return !meta.LetsOthers(dir, meta.MayExec) })

@@ -285,7 +285,7 @@ func (k *Bucket) Describe(keys []Listed) error {
 		for _, x := range same {
 			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, k.timeOf(x, in), in.UID
 			if x.Change = in.Change; !x.Old {
-				x.Since, x.Version = max(object.Since(&in.Attr, digest), x.moved, in.MovedAt), k.idOf(in)
+				x.Since, x.Version = max(object.Since(&in.Attr, digest), x.moved, in.KeyedAt()), k.idOf(in)
 				k.show(x.Key, in)
 			}
 			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum

@@ -194,7 +194,7 @@ func (l *versionLister) resume() error {
 		return failure
 	case err != nil && newestErr == nil && !q.MayRepeat: // a client that keeps the first versions would delete them the second time
 		return object.Unmet
-	case err != nil, including && id == newest.ID:
+	case err != nil, including && id == newest.ID && (p.Old == nil) == (newest.Old == nil):
 		return nil
 	case p.Old != nil && including:
 		l.from = versions.Position(q.After, p.Old.Number+1)

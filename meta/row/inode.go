@@ -438,6 +438,15 @@ func (in *Inode) NewBytes() {
 	in.Written, in.S3.Digest, in.Edited = 0, object.Digest{}, in.Edited || in.S3.Digest.ETag != ""
 }
 
+// KeyedAt returns a second before which a key has not had this object. A digest that a mount has copied proves nothing about that:
+// cp -a also brings the old mtime, and fills a file of any age.
+func (in *Inode) KeyedAt() int64 {
+	if in.S3.Digest.ETag == "" {
+		return in.Ctime.Sec
+	}
+	return in.MovedAt
+}
+
 // NoteNewKey restarts the age of an object that gets a name. Other files age by their ctime: see object.Since.
 func (in *Inode) NoteNewKey(now dfs.Time) {
 	if in.IsFile() && (in.S3.Digest.ETag != "" || in.S3.DigestRow) {

@@ -252,7 +252,12 @@ type Picked struct {
 // Pick finds a version for a user, or with 0 the newest. current is the key's object, or nil. It fails with ENOENT.
 func (k *Key) Pick(id object.VersionID, current *row.Inode, cred *dfs.Cred, read func(dfs.Ino) (*row.Inode, error)) (p Picked, _ error) {
 	newest, err := k.Newest(2)
-	if current != nil && (id == 0 || id == IDOf(k.VersionRule, current)) {
+	isCurrent := current != nil && (id == 0 || id == IDOf(k.VersionRule, current))
+	if isCurrent && id != 0 && current.IsDir() { // mkdir replaces no version null, and must not hide its data or its lock
+		o, findErr := k.Find(id)
+		isCurrent, err = o == nil, cmp.Or(err, findErr)
+	}
+	if isCurrent {
 		p.ID, p.In = IDOf(k.VersionRule, current), current
 	} else if err = cmp.Or(err, k.ReadNotes()); err == nil {
 		if id == 0 && len(newest) > 0 {

@@ -65,3 +65,13 @@ func TestTouchMakesNoVersionYounger(t *testing.T) {
 	must(t, err, s.tree.Chtimes("box/a", time.Now(), time.Now()), s.tree.Chtimes("box/b", time.Now(), time.Now()))
 	has(t, s.root, "box?versions", before)
 }
+
+func TestNewFolderHidesNoVersionOfItsKey(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("text")
+	must(t, s.root.Put("box/d/", text), s.root.Put("box?versioning", versioningOf("Enabled")), remove(s.root, "box/d/"), s.tree.Mkdir("box/d", 0o755))
+	has(t, s.root, "box/d/?versionId=null", text)
+	must(t, remove(s.root, "box/d/?versionId=null"))
+	has(t, s.root, "box/d/?versionId=null", nil)
+	s.check()
+}

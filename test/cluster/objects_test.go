@@ -542,3 +542,21 @@ func TestObjectsOfAMovedFolderBeginToAgeAnew(t *testing.T) {
 		is(u, "the objects of a folder that has become the bucket age anew", page.Keys[0].Since >= moved, true)
 	})
 }
+
+func TestObjectThatAMountCopiesOverAnOldFileAgesAnew(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		ctx, u := t.Context(), user{t, "A", c.Client()}
+		c.ok(cmp.Or(g.put("from", "new"), g.put("k", "x")))
+		from, err := g.Find(ctx, "from", false)
+		to, toErr := g.Find(ctx, "k", false)
+		c.ok(cmp.Or(err, toErr))
+		time.Sleep(time.Minute)
+		copied, old := time.Now().Unix(), from.Attr.Mtime.Time()
+		c.ok(cmp.Or(tree.WriteFile("k", []byte("new"), 0o644), tree.Chtimes("k", old, old),
+			u.fs.SetXattr(ctx, root, to.Attr.Ino, object.DigestXattr, []byte(from.Digest.For(&from.Attr)), 0)))
+		page, err := g.List(ctx, objects.Query{Prefix: "k", Limit: 1, Ages: true})
+		c.ok(err)
+		is(u, "the ETag", page.Keys[0].Etag, from.ETag())
+		is(u, "it ages anew", page.Keys[0].Since >= copied, true)
+	})
+}
