@@ -104,6 +104,7 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 	p.complete()
 	p.Token = nil // the program has used it
 	var token int64
+	var stored bool // else it may have borrowed the keys of a master here, and a copy would outlast their authority
 	var list []found
 	if p.Dialer == nil {
 		var err error
@@ -115,7 +116,7 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 				return f.Keys, nil
 			}
 			if f.own && have != nil && f.ID == have.ID {
-				token = f.token
+				token, stored = f.token, true
 			}
 		}
 	}
@@ -129,7 +130,7 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 			return nil, err
 		}
 	}
-	if err == nil && keys != nil && !p.Borrowed && p.Dialer == nil {
+	if err == nil && keys != nil && !p.Borrowed && p.Dialer == nil && (stored || keys != have) {
 		p.keep(keys, token)
 	}
 	return keys, err

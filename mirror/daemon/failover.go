@@ -43,7 +43,7 @@ func (w *worker) promote(ctx context.Context, encoded []byte) error {
 func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
-	var opens string
+	var opens, purged string
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
 		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
@@ -58,7 +58,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 			return err
 		}
 		opens, _ = w.reopens(ctx, c.PromoteTo, to.Snapshot) // a failover must not fail for a warning
-		to.Undone = w.common()
+		to.Undone, w.purged = w.common(), func(path string) { purged = path }
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
@@ -92,6 +92,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	}
 	if opens != "" {
 		s.Note = strings.TrimSuffix(opens+"; "+s.Note, "; ")
+	}
+	if purged != "" {
+		s.Note = strings.TrimSuffix(fmt.Sprintf("purged files have not come back, such as %.200q; %s", purged, s.Note), "; ")
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
 		s.Note = strings.TrimSuffix(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q; %s", lacks, s.Note), "; ")

@@ -185,7 +185,7 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 		return nil
 	}
 	write := func(o folder.Options, skip int64) error {
-		return w.transfer(ctx, from, d, step, snapshot.Options{Skip: skip, OnlyData: true}, func(records tree.Source) error {
+		return w.transfer(ctx, from, d, step, snapshot.Options{Skip: skip, OnlyData: true, Purged: w.purged}, func(records tree.Source) error {
 			more, err := folder.Write(ctx, w.fs, dfs.Ino(w.copy.Folder), records, o)
 			done.Written.Bytes += more.Written.Bytes
 			done.Replaced.Bytes += more.Replaced.Bytes

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -264,14 +265,29 @@ func TestCopyAboveAMirrorIsAsOldAsThat(t *testing.T) {
 	})
 }
 
+// whileSnapshotWaits makes a change after the next round has begun, and before its snapshot: a mount writes back slowly.
+func (s *testSite) whileSnapshotWaits(change func()) {
+	cfg, wire := s.c.Access("slow")
+	slow := must(client.Dial(s.Context(), cfg))
+	s.Cleanup(func() { slow.Close() })
+	f := must(slow.OpenPath(s.Context(), root, "/top/small", uint32(os.O_RDWR), 0))
+	s.write("recalls-the-folder", 1)
+	must(f.Write(s.Context(), []byte("x"), 0))
+	mend := wire.Outage(true)
+	time.AfterFunc(time.Second, func() {
+		change()
+		check(s.fs.Sync(s.Context()))
+		mend()
+	})
+}
+
 func TestMirrorAsksBeforeItOpensWhatAParentHides(t *testing.T) {
 	for _, set := range []client.SetAttr{{Mode: new(uint32(0o755))}, {UID: new(uint32(7))}} {
 		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 			source.chmod("/top", 0o700)
 			source.chmod("/", 0o700)
 			target.now(id)
-			source.chmod("/top", 0o500) // with this lease, the next change stays in the mount
-			must(source.fs.SetAttr(t.Context(), root, dfs.Ino(source.top), set))
+			source.whileSnapshotWaits(func() { must(source.fs.SetAttr(t.Context(), root, dfs.Ino(source.top), set)) })
 			target.fails(id, "open to more users")
 		})
 	}

@@ -224,14 +224,25 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 	if r.to = made.GetCreated(); err == nil && (r.to == nil || !proto.Equal(made.Origin, r.Origin)) {
 		err = errors.New("the source has changed while the round began")
 	}
-	if err != nil || len(settings.BucketPaths(r.Settings)) == 0 {
+	if err != nil {
 		return err
 	}
-	after, err := w.look(ctx, true) // the snapshot may have waited for mounts, and a bucket's path be another folder's in it
-	if w.disarmed = err == nil && !settings.KeepsBuckets(r.Settings, after.Settings); w.disarmed {
+	r.ClosedAbove, r.Private, r.GatesAbove = made.ClosedAbove, made.Private, made.GatesAbove
+	return w.renewSettings(ctx, r)
+}
+
+// renewSettings follows the snapshot of a round, for which mounts have written back their moves. Settings name folders by path.
+// If they have changed, the snapshot may still be older than that, so another round follows, and no bucket opens until then.
+func (w *worker) renewSettings(ctx context.Context, r *round) error {
+	after, err := w.look(ctx, true)
+	if w.disarmed = err == nil && !bytes.Equal(r.Settings, after.Settings); !w.disarmed {
+		return err
+	}
+	sure := settings.KeepsBuckets(r.Settings, after.Settings) && settings.KeepsBuckets(after.Settings, r.Settings)
+	if r.Settings = after.Settings; !sure {
 		r.Settings, _ = settings.Disarm(r.Settings)
 	}
-	return err
+	return nil
 }
 
 func otherOrigin(was, is *mirrorpb.Origin) string {

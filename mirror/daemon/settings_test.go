@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -213,6 +214,35 @@ func TestMirrorFollowsAChangeToThePolicyOfTheParent(t *testing.T) {
 			if got := must(target.fs.Stat(t.Context(), at)).Layout; got != two {
 				t.Errorf("%s has %v", at, got)
 			}
+		}
+	})
+}
+
+func TestSettingsFollowAMoveJustBeforeTheRound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		dir := must(source.fs.MkdirAll(ctx, root, "/top/before/d", 0o755))
+		check(source.fs.Sync(ctx))
+		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(dir.Ino), BytesMax: new(int64(1 << 30))}))
+		source.whileSnapshotWaits(func() { check(source.fs.Rename(ctx, root, top, "before", top, "after", 0)) })
+		target.now(id)
+		if note, got := target.promote(id).Note, string(target.settings()); note != "" || !strings.Contains(got, "/after/d") {
+			t.Errorf("the settings are %q, with the note %q", got, note)
+		}
+	})
+}
+
+func TestPromotionGoesBackWithoutAPurgedFile(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, earlier := t.Context(), target.now(id).Snapshot
+		check(source.fs.Unlink(ctx, root, dfs.Ino(source.top), "small"))
+		source.write("later", 1)
+		target.now(id)
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/small")}}))
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
+		note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note
+		if _, err := target.fs.Stat(ctx, "/top/later"); !errors.Is(err, dfs.ENOENT) || !strings.Contains(note, `"small"`) {
+			t.Errorf("the later file: %v, with the note %q", err, note)
 		}
 	})
 }

@@ -48,7 +48,7 @@ type worker struct {
 
 	state    *mirrorpb.State
 	serial   uint64
-	disarmed bool // the last round has not stored the settings as they are
+	disarmed bool // the last round may not have stored the settings that fit its files
 
 	limiter           pace.Limiter
 	copying, checking atomic.Pointer[meter]
@@ -58,6 +58,8 @@ type worker struct {
 	lostChunks uint64 // of this cluster, when noticeLoss last looked for their files
 	searched   time.Time
 	nextSurvey time.Time // of the repository
+
+	purged func(path string) // see snapshot.Options; only for a promotion to an earlier snapshot
 }
 
 func (w *worker) isMirror() bool { return w.copy.Kind == mirrorpb.Copy_MIRROR }

@@ -160,7 +160,9 @@ func (w *writer) nameDir(ctx context.Context, d *dir) error {
 	err = w.unprotected(ctx, d.in.area, &old, true, func() error {
 		return w.fs.Rename(ctx, root, d.in.attr.Ino, d.staged().name, d.in.attr.Ino, d.name, dfs.RenameExchange)
 	})
-	if _, refused := errors.AsType[dfs.Errno](err); refused { // as in a bucket with versions
+	if errors.Is(err, dfs.EXDEV) {
+		return fmt.Errorf("%w: move what has this name in the target away, and run this again: a bucket with versions cannot exchange it for a folder at once", ErrSkip)
+	} else if _, refused := errors.AsType[dfs.Errno](err); refused {
 		return fmt.Errorf("%w: move what has this name in the target away: %v", ErrSkip, err)
 	}
 	d.draft = err != nil

@@ -157,6 +157,8 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name s
 
 // Options says how to read.
 type Options struct {
+	Purged func(path string) // hears of each file that the snapshot lacks, which gets no record; nil: that is ErrLacks
+
 	Skip     int64                                  // the sink reads no content of so many records
 	Pace     func(ctx context.Context, n int) error // is called before bytes are fetched
 	Advance  func(files, bytes uint64)              // in the units of Count
@@ -215,6 +217,9 @@ func (b *builder) take(ctx context.Context, c *mirrorpb.Change) error {
 	switch depth := len(b.entered); {
 	case depth == 0 && c.Kind != mirrorpb.Change_ENTER || depth > tree.DepthMax:
 		return errImpossible
+	case c.Kind == mirrorpb.Change_UNKNOWN && b.Purged != nil && c.Mode&dfs.TypeMask != dfs.TypeDir:
+		b.Purged(b.path(string(c.Name)))
+		return nil
 	case c.Kind == mirrorpb.Change_UNKNOWN:
 		return fmt.Errorf("%w %q: it was purged, or is a hard link into another subvolume; --exclude leaves it out", ErrLacks, b.path(string(c.Name)))
 	case c.Kind == mirrorpb.Change_LEAVE:

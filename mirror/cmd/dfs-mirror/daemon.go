@@ -101,14 +101,20 @@ func (o *daemonOptions) run(ctx context.Context) error {
 	cli.NotifyReady(o.Logger)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { o.followAuthority(ctx) })
+	renewed := wait.NewKick()
+	o.Client.OnKeys = renewed.Wake
+	wg.Go(func() { o.followAuthority(ctx, renewed) })
 	daemon.Run(ctx, o.Config)
 	return nil
 }
 
-// followAuthority gets and keeps a new certificate when the cluster has a new authority.
-func (o *daemonOptions) followAuthority(ctx context.Context) {
-	for ring := o.Admin.Keys(); wait.For(ctx, time.Minute); {
+// followAuthority gets and keeps a new certificate when the cluster has a new authority. If a session has got it first, it
+// must be kept at once: the admin no longer sees a reason to wait, and ends the old authority.
+func (o *daemonOptions) followAuthority(ctx context.Context, renewed wait.Kick) {
+	for ring := o.Admin.Keys(); ; {
+		if renewed.Wait(ctx, time.Minute); ctx.Err() != nil {
+			return
+		}
 		p := enroll.Program{Enroll: rpc.Enroll{Masters: o.admin.Masters, Role: auth.Admin, Host: o.Client.Host}}
 		var have *auth.Keys
 		if all := ring.All(); len(all) > 0 {

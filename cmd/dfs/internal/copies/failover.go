@@ -28,6 +28,9 @@ At a demoted source, this makes the folder writable again.`,
 		Example: "  dfs mirror promote /mnt/dfs/site\n  dfs mirror promote /mnt/dfs/site --at 14:05",
 	}, func(cmd *cobra.Command, list []*mirrorpb.Copy) error {
 		list = prefer(list, (*mirrorpb.Copy).NeedsWorker)
+		if len(list) == 1 && list[0].Kind == mirrorpb.Copy_PROMOTED && list[0].State.Note != "" {
+			return fmt.Errorf("it was promoted already, and this sets nothing again. What was left then is for you to mend: %s", list[0].State.Note)
+		}
 		for _, c := range list {
 			if err := g.promote(cmd, c, at); err != nil {
 				return err
