@@ -171,3 +171,21 @@ func TestUngatedFolderIsClosedAndHasItsOldMode(t *testing.T) {
 		}))
 	})
 }
+
+func TestFailbackWithAnExcludeRewritesNoFile(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		exclude := func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("small")} }
+		target.replan(id, exclude)
+		target.now(id)
+		target.promote(id)
+		before := must(source.fs.Stat(t.Context(), "/top/large"))
+		back := source.follow(target, true, 0)
+		source.replan(back, exclude)
+		source.fails(back, "excluded")
+		source.order(back, mirrorpb.ControlRequest_ACCEPT)
+		source.has(source.now(back).Snapshot, target.tree(0))
+		if after := must(source.fs.Stat(t.Context(), "/top/large")); after.Ino != before.Ino || after.Written != before.Written {
+			t.Errorf("the file was %+v, and is %+v", before, after)
+		}
+	})
+}

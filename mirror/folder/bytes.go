@@ -41,7 +41,19 @@ type patch struct {
 
 var errDiffers = errors.New("the bytes differ")
 
+// unwritten reports whether a file is that of a record of Options.Shares, and has had no write since.
+func (w *writer) unwritten(ctx context.Context, a *dfs.Attr, r *tree.Record) bool {
+	if w.Shares == 0 || a.Ino != dfs.Ino(r.ID) {
+		return false
+	}
+	then, err := w.fs.GetAttr(ctx, a.Ino.In(w.Shares.Slot()))
+	return err == nil && then.Written == a.Written && then.Size == a.Size
+}
+
 func (w *writer) rewrite(ctx context.Context, a *dfs.Attr, r *tree.Record) (changed bool, err error) {
+	if w.unwritten(ctx, a, r) {
+		return false, nil
+	}
 	if err := w.unprotect(ctx, a); err != nil {
 		return false, err
 	}
@@ -71,6 +83,8 @@ func (w *writer) sameContent(ctx context.Context, a *dfs.Attr, r *tree.Record) (
 		return a.Rdev == r.Rdev, nil
 	case a.Size != uint64(r.Size):
 		return false, nil
+	case w.unwritten(ctx, a, r):
+		return true, nil
 	}
 	f, err := w.fs.Open(ctx, root, a.Ino, syscall.O_NOATIME)
 	if err != nil {
