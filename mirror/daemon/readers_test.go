@@ -302,3 +302,30 @@ func TestMirrorAsksBeforeItOpensItsEmptyTarget(t *testing.T) {
 		target.fails(target.follow(source, false, 0), "open to more users")
 	})
 }
+
+func TestHalfARoundShowsNoPrivateXattr(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		private := must(source.fs.MkdirAll(ctx, root, "/top/private", 0o700))
+		names := strings.Split("0123456789", "")
+		for _, name := range names {
+			source.write(name, 1)
+		}
+		target.now(id)
+		for _, name := range names {
+			check(source.fs.Rename(ctx, root, top, name, private.Ino, name, 0))
+			check(source.fs.SetXattr(ctx, root, must(source.fs.Stat(ctx, "/top/private/"+name)).Ino, "user.note", []byte("secret"), 0))
+			source.write("private/slow"+name, 300<<10)
+		}
+		target.replan(id, func(p *mirrorpb.Plan) { p.Rate = 300 << 10 })
+		for range 30 {
+			time.Sleep(time.Second / 2)
+			for _, name := range names {
+				if a, err := target.fs.Stat(ctx, "/top/"+name); err == nil && a.XattrBytes > 0 && a.Mode&0o004 != 0 {
+					t.Fatalf("the attribute of %s is readable", name)
+				}
+			}
+		}
+		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}

@@ -44,6 +44,9 @@ func (w *writer) finish(ctx context.Context, at place, ino dfs.Ino, want *tree.I
 			return err
 		}
 	}
+	if err := w.dropOldXattrs(ctx, at, &a, want); err != nil {
+		return err
+	}
 	if err := w.setRights(ctx, at, &a, want, written); err != nil {
 		return err
 	}

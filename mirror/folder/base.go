@@ -127,7 +127,11 @@ func (w *writer) putBased(ctx context.Context, at place, r *tree.Record, old *df
 		}
 	}
 	if moves := old.Ino != a.Ino; moves || a.Nlink > 1 {
-		if err := w.shut(ctx, &a, &r.Inode, changesBytes(r) || moves && a.Size != uint64(r.Size) && a.IsFile()); err != nil {
+		differs, err := w.otherUserXattrs(ctx, &a, &r.Inode)
+		if err == nil {
+			err = w.shut(ctx, &a, &r.Inode, len(differs) > 0 || changesBytes(r) || moves && a.Size != uint64(r.Size) && a.IsFile())
+		}
+		if err != nil {
 			return err
 		}
 	}

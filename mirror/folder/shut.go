@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"dfs"
 	"dfs/client"
@@ -47,6 +48,34 @@ func isShut(a *dfs.Attr) bool { return a.Mode&0o7777 == 0 }
 
 // changesBytes reports whether a record writes to a file of the base.
 func changesBytes(r *tree.Record) bool { return r.InBase && len(r.Changed) > 0 }
+
+// otherUserXattrs names the extended attributes of users in which an inode differs from its record. They are as private as its bytes.
+func (w *writer) otherUserXattrs(ctx context.Context, a *dfs.Attr, want *tree.Inode) ([]string, error) {
+	if !hasXattrs(a) && len(want.Xattrs) == 0 {
+		return nil, nil
+	}
+	names, lacking, err := compareXattrs(ctx, w.fs, a.Ino, want.Xattrs, func(name string) bool { return strings.HasPrefix(name, "user.") })
+	for _, x := range lacking {
+		names = append(names, x.Name)
+	}
+	return names, err
+}
+
+// dropOldXattrs comes before an inode gets other rights. Those of S3 depend on each other, and so change only afterwards.
+func (w *writer) dropOldXattrs(ctx context.Context, at place, a *dfs.Attr, want *tree.Inode) error {
+	if !hasXattrs(a) {
+		return nil
+	} else if same, err := w.sameRights(ctx, a, want); same || err != nil {
+		return err
+	}
+	old, err := w.otherUserXattrs(ctx, a, want)
+	if err != nil || len(old) == 0 {
+		return err
+	}
+	return w.setXattrs(ctx, at, a.Ino, nil, func(name string) bool {
+		return slices.Contains(old, name) && !strings.HasPrefix(name, "user.s3.")
+	})
+}
 
 // finishLast leaves a file shut until the last record, which may remove or close another of its names.
 func (w *writer) finishLast(ctx context.Context, at place, ino dfs.Ino, want tree.Inode) {
