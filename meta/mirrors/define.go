@@ -113,7 +113,10 @@ func (l *Leader) add(ctx context.Context, req *mirrorpb.AddRequest) (*mirrorpb.C
 		if err := l.refuseVersions(ctx, f); err != nil {
 			return nil, err
 		}
-		if err := l.prepareFence(ctx, f, false); err != nil {
+		if err = l.prepareFence(ctx, f, false); err == nil && req.Rejoin {
+			err = l.refuseLate(ctx, f)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -185,6 +188,15 @@ func (l *Leader) prepareFence(ctx context.Context, f folder, demotes bool) error
 		return err
 	}
 	return l.cfg.History.MakeArea(ctx, f.Ino)
+}
+
+// refuseLate comes before a fence, which would end a stalled mount's session, and discard its changes.
+func (l *Leader) refuseLate(ctx context.Context, f folder) error {
+	late, err := l.cfg.History.FlushArea(ctx, areaAt(uint64(f.Ino)))
+	if len(late) > 0 {
+		return refusef("%q stays as it is, because %s has not written back: try again when it answers, or has left 'dfs clients list' for 30 s", f.path, l.term.MountsText(late))
+	}
+	return err
 }
 
 func contains(folder, path string) bool {
@@ -269,11 +281,8 @@ func (l *Leader) demote(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb.Copy, 
 	if err == nil {
 		err = l.prepareFence(ctx, f, true)
 	}
-	if err == nil && c.Fence == mirrorpb.Copy_OPEN { // the fence would end a stalled mount's session, and discard its changes
-		var late []dfs.SessionID
-		if late, err = l.cfg.History.FlushArea(ctx, areaAt(c.Folder)); len(late) > 0 {
-			err = refusef("%q stays writable, because %s has not written back: try again when it answers, or has left 'dfs clients list' for 30 s", f.path, l.term.MountsText(late))
-		}
+	if err == nil && c.Fence == mirrorpb.Copy_OPEN {
+		err = l.refuseLate(ctx, f)
 	}
 	if err == nil {
 		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {

@@ -67,9 +67,27 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return nil, dfs.EINVAL
 	} else if req.InMirror {
 		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
+	} else if req.Flush {
+		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}
 	req.Top, cred.Checked = uint64(folder), false
 	return l.deltas.page(ctx, delta.Caller{Within: rpc.Identity(ctx).Area, Cred: cred}, req, userPage)
+}
+
+// flushFor fails with EBUSY if a mount that sees a folder does not write back.
+func (l *Leader) flushFor(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {
+	if cred.UID != 0 {
+		return dfs.EPERM
+	}
+	var a dfs.Attr
+	if err := l.group.Read(ctx, func(v meta.View) (err error) { a, err = v.GetAttr(folder); return err }); err != nil {
+		return err
+	}
+	late, err := l.cfg.History.FlushArea(ctx, a.Area)
+	if len(late) > 0 {
+		return dfs.EBUSY
+	}
+	return err
 }
 
 func (d *deltas) page(ctx context.Context, who delta.Caller, req *mirrorpb.DeltaRequest, limits delta.Limits) (reply *mirrorpb.DeltaReply, err error) {

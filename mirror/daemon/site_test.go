@@ -141,10 +141,16 @@ func (s *testSite) certificate() *auth.Ring {
 }
 
 func (s *testSite) follow(source *testSite, rejoin bool, rate int64) uint64 {
-	return must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{
+	req := &mirrorpb.AddRequest{
 		Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Rejoin: rejoin, Secrets: &mirrorpb.Secrets{Certificate: must(source.certificate().Encode())},
 		Plan: &mirrorpb.Plan{Place: strings.Join(source.client.Masters, ","), EveryNanos: int64(time.Hour), KeepAllNanos: int64(time.Hour), Rate: rate},
-	})).Id
+	}
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		c, err := call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, req)
+		if !strings.Contains(fmt.Sprint(err), "has not written back") || time.Since(began) > 5*time.Minute {
+			return must(c, err).Id
+		}
+	}
 }
 
 func (s *testSite) backUp(password string) uint64 {

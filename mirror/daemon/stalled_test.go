@@ -1,12 +1,17 @@
 package daemon
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
 	"dfs/client"
+	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -46,4 +51,31 @@ func TestStalledMountLosesNothingToAPlannedFailover(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRejoinAndRestoreWaitForAStalledMount(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		flush := must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{Flush: true}))}}))
+		target.promote(id)
+		cfg, wire := source.c.Access("stalled")
+		stalled := &testSite{T: t, fs: must(client.Dial(ctx, cfg))}
+		defer stalled.fs.Close()
+		must(source.fs.Ask(ctx, root, dfs.Ino(source.top), flush))
+		stall := func(text string) (end time.Time) {
+			check(stalled.edit("small", 0, text))
+			time.AfterFunc(20*time.Second, wire.Outage(true))
+			return time.Now().Add(20 * time.Second)
+		}
+		end := stall("one")
+		if _, err := source.fs.Ask(ctx, root, dfs.Ino(source.top), flush); !errors.Is(err, dfs.EBUSY) && time.Now().Before(end) {
+			t.Errorf("a restore hears %v", err)
+		}
+		time.Sleep(time.Minute)
+		end = stall("two")
+		if source.follow(target, true, 0); time.Now().Before(end) {
+			t.Error("the rejoin has not waited")
+		}
+		check(stalled.fs.Sync(ctx))
+	})
 }

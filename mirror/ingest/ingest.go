@@ -144,6 +144,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		return err
 	}
 	defer lock.Unlock(ctx) // else it ends with the session
+	if err := j.awaitMounts(ctx); err != nil {
+		return err
+	}
 	// A killed restore has filled its target, but still owes it the settings. The slot of the top says so.
 	owed := &dfs.Attr{Ino: j.top.Ino, Mode: dfs.TypeFile}
 	if j.policies = j.policies || j.manifest.has(j.backup, owed); j.policies {

@@ -7,16 +7,22 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/adminclient"
 	"dfs/internal/cli"
 	"dfs/internal/transfer"
+	"dfs/internal/wait"
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
 	"dfs/mirror/verify"
 	"dfs/object"
+	"dfs/proto/adminpb"
+	"dfs/proto/mirrorpb"
 )
 
 // findTarget follows no symlink, because any user may have put one there.
@@ -79,6 +85,28 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 		}
 	}
 	return lock, err
+}
+
+// mountsWait is longer than a silent mount takes to count as crashed.
+const mountsWait = 45 * time.Second
+
+// awaitMounts has the mounts of the target write back. The older writes of a stalled one would come later, and undo the job's work.
+func (j *job) awaitMounts(ctx context.Context) error {
+	about, _ := proto.Marshal(&mirrorpb.DeltaRequest{Flush: true})
+	question, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
+	for began, told := time.Now(), false; j.targetHasFiles(); told = true {
+		switch _, err := j.fs.Ask(ctx, root, j.top.Ino, question); {
+		case !errors.Is(err, dfs.EBUSY) && !errors.Is(err, dfs.ETIMEDOUT): // older masters do not know the question
+			return ctx.Err()
+		case time.Since(began) > mountsWait:
+			j.lose(".", errors.New("a mount has not written back, and its older changes may still replace these files: see 'dfs clients list', and run this again"))
+			return nil
+		case !told:
+			j.note("waiting for a mount, or a killed run, that has not written back")
+		}
+		wait.For(ctx, time.Second)
+	}
+	return nil
 }
 
 // findOld looks an entry up in the target. Its folder has been looked up.

@@ -446,6 +446,7 @@ type DeltaRequest struct {
 	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"`                   // with targets, xattrs, data and extents
 	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`                     // with the changed ranges; content has them too
 	InMirror      bool                   `protobuf:"varint,8,opt,name=in_mirror,json=inMirror,proto3" json:"in_mirror,omitempty"` // by a mount: no changes, but EBUSY if the top is in a mirror
+	Flush         bool                   `protobuf:"varint,9,opt,name=flush,proto3" json:"flush,omitempty"`                       // by root: no changes, but EBUSY if a mount that sees the top does not write back
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -532,6 +533,13 @@ func (x *DeltaRequest) GetRanges() bool {
 func (x *DeltaRequest) GetInMirror() bool {
 	if x != nil {
 		return x.InMirror
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetFlush() bool {
+	if x != nil {
+		return x.Flush
 	}
 	return false
 }
@@ -3728,7 +3736,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xda\x01\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xf0\x01\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3737,7 +3745,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\aexclude\x18\x05 \x03(\fR\aexclude\x12\x18\n" +
 	"\acontent\x18\x06 \x01(\bR\acontent\x12\x16\n" +
 	"\x06ranges\x18\a \x01(\bR\x06ranges\x12\x1b\n" +
-	"\tin_mirror\x18\b \x01(\bR\binMirror\"0\n" +
+	"\tin_mirror\x18\b \x01(\bR\binMirror\x12\x14\n" +
+	"\x05flush\x18\t \x01(\bR\x05flush\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +
