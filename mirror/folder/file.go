@@ -52,7 +52,7 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 func (w *writer) orLose(at place, err error) error {
 	if errors.Is(err, errKept) || w.Staging != nil && (errors.Is(err, ErrSkip) || errors.Is(err, dfs.EXDEV)) {
 		if at.in.keeps = true; errors.Is(err, dfs.EXDEV) {
-			err = fmt.Errorf("%w: its other name is in another subvolume here: replace the hard link at the source by a copy", ErrSkip)
+			err = fmt.Errorf("%w: its other name is in another subvolume here: exclude this name and copy it from the other one, or choose a new target", ErrSkip)
 		}
 		return w.lose(at, err)
 	}

@@ -111,6 +111,15 @@ func (o *options) register(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
+// refuseTopIn fails for an exclude that repeats the path of the copy's top. It would protect nothing from --delete.
+func (o *options) refuseTopIn(pattern []byte, top, flag string) error {
+	below, is := strings.CutPrefix(string(pattern), path.Clean("/"+top)+"/")
+	if is && !exclude.Matches(o.job.Exclude, "/"+below) {
+		return cli.Usagef("cannot exclude %q alone: a path begins at the folder of %s, so write %q", pattern, flag, "/"+below)
+	}
+	return nil
+}
+
 // read completes the job with all that needs no cluster.
 func (o *options) read(source, target string) error {
 	if source == "" || target == "" {
@@ -127,10 +136,13 @@ func (o *options) read(source, target string) error {
 		return err
 	}
 	for _, p := range o.job.Exclude {
-		below, is := strings.CutPrefix(string(p), path.Clean("/"+string(o.job.Only))+"/")
-		if is && !exclude.Matches(o.job.Exclude, "/"+below) { // it would protect nothing from --delete
-			return cli.Usagef("cannot exclude %q alone: a path begins at the folder of --only, so write %q", p, "/"+below)
+		err = cmp.Or(err, o.refuseTopIn(p, string(o.job.Only), "--only"))
+		if o.fromRoot {
+			err = cmp.Or(err, o.refuseTopIn(p, target, "--root"))
 		}
+	}
+	if err != nil {
+		return err
 	}
 	if o.manifest == "" {
 		cache, _ := os.UserCacheDir() // a service has no home
