@@ -90,17 +90,18 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		w.logger.Warn("a setting of the source is not set", "err", err)
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
 	}
+	noteFirst := func(text string) { s.Note = strings.TrimSuffix(text+"; "+s.Note, "; ") }
 	if opens != "" {
-		s.Note = strings.TrimSuffix(opens+"; "+s.Note, "; ")
+		noteFirst(opens)
 	}
 	if purged != "" {
-		s.Note = strings.TrimSuffix(fmt.Sprintf("purged files have not come back, such as %.200q; %s", purged, s.Note), "; ")
+		noteFirst(fmt.Sprintf("purged files have not come back, such as %.200q", purged))
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
-		s.Note = strings.TrimSuffix(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q; %s", lacks, s.Note), "; ")
+		noteFirst(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q", lacks))
 	}
 	if why := cmp.Or(w.incomplete(), w.unreadable(ctx)); why != "" {
-		if s.Note = strings.TrimSuffix(why+"; "+s.Note, "; "); s.Base != nil {
+		if noteFirst(why); s.Base != nil {
 			s.Base.Final = false
 		}
 	}

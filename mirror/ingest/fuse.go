@@ -58,10 +58,16 @@ func (j *job) checkFUSE(dir *localFile) error {
 }
 
 func inMirror(fd int) bool {
-	about, _ := proto.Marshal(&mirrorpb.DeltaRequest{InMirror: true})
-	question, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
+	question := questionOf(&mirrorpb.DeltaRequest{InMirror: true})
 	return errors.Is(again(func() error {
 		_, err := unix.Fgetxattr(fd, dfs.XattrAsk+base64.RawURLEncoding.EncodeToString(question), nil)
 		return err
 	}), unix.EBUSY)
+}
+
+// questionOf encodes a request as a mount passes it to the leader.
+func questionOf(req *mirrorpb.DeltaRequest) []byte {
+	about, _ := proto.Marshal(req)
+	question, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
+	return question
 }

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"dfs"
 	"dfs/client"
 	"dfs/internal/adminclient"
@@ -21,7 +19,6 @@ import (
 	"dfs/mirror/tree"
 	"dfs/mirror/verify"
 	"dfs/object"
-	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -92,8 +89,7 @@ const mountsWait = 45 * time.Second
 
 // awaitMounts has the mounts of the target write back. The older writes of a stalled one would come later, and undo the job's work.
 func (j *job) awaitMounts(ctx context.Context) error {
-	about, _ := proto.Marshal(&mirrorpb.DeltaRequest{Flush: true})
-	question, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
+	question := questionOf(&mirrorpb.DeltaRequest{Flush: true})
 	for began, told := time.Now(), false; j.targetHasFiles(); told = true {
 		switch _, err := j.fs.Ask(ctx, root, j.top.Ino, question); {
 		case !errors.Is(err, dfs.EBUSY) && !errors.Is(err, dfs.ETIMEDOUT): // older masters do not know the question
