@@ -17,12 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// snapshot reads every file below a folder, to prove that a refusal changed nothing. Locks may change.
+// snapshot reads every file below a folder, to prove that a refusal changed nothing. Locks and the time stamp may change.
 func snapshot(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	all := map[string][sha256.Size]byte{}
 	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() || strings.EqualFold(d.Name(), "lock") {
+		if err != nil || !d.Type().IsRegular() || strings.EqualFold(d.Name(), "lock") || d.Name() == "stamp" {
 			return err
 		}
 		data, err := os.ReadFile(path)
@@ -63,6 +63,9 @@ func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
 		args := append([]string{filepath.Base(p.args[0])}, p.args[1:]...)
 		return append(args, more...)
 	}
+	ports, err := freePorts(2)
+	must(t, err)
+	elsewhere := []string{"--listen", fmt.Sprint("127.0.0.1:", ports[0]), "--gossip-listen", fmt.Sprint("127.0.0.1:", ports[1])}
 
 	refusal(t, "an unknown flag", "--frobnicate", run(master, "--frobnicate")...)
 	refusal(t, "a master without a folder", "--dir", "dfs-master", "--name", "m")
@@ -72,11 +75,12 @@ func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
 	refusal(t, "a master without a cluster to join", "--bootstrap", "dfs-master", "--name", "m", "--dir", filepath.Join(t.TempDir(), "new"),
 		"--listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0")
 	refusal(t, "an address in use", "address already in use", run(master, "--listen", c.addrs[0])...)
-	refusal(t, "a chunk server of another cluster", "cluster", run(chunk, "--masters", strings.Join(other.addrs, ","))...)
+	// At its usual address its own leader would find it before the refusal, and leave a mark in the folder.
+	refusal(t, "a chunk server of another cluster", "cluster", run(chunk, append(elsewhere, "--masters", strings.Join(other.addrs, ","))...)...)
 	foreign := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(foreign, "thesis.txt"), []byte("x"), 0o644))
 	refusal(t, "a chunk server in a folder with something else", "thesis.txt", run(chunk, "--dir", foreign)...)
-	refusal(t, "a folder that is in use", "in use", run(c.chunks[1], "--listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0")...)
+	refusal(t, "a folder that is in use", "in use", run(c.chunks[1], elsewhere...)...)
 
 	damage := func(what, want string, p *process, path string, change func([]byte) []byte) {
 		t.Helper()
