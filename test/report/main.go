@@ -116,15 +116,22 @@ func (r results) read(in io.Reader, out io.Writer) error {
 	return lines.Err()
 }
 
-// withCauseLast repeats the first lines of a long output, which the logs of the daemons have pushed out of sight.
+// withCauseLast repeats what the logs of the daemons have pushed out of sight: the first and the last lines before them.
 func withCauseLast(said []byte) []byte {
-	const screen, repeated = 50, 6
+	const screen, first, last = 50, 3, 6
 	lines := slices.Collect(bytes.Lines(said))
 	if len(lines) <= screen {
 		return said
 	}
 	verdict := len(lines) - 1
-	return bytes.Join(slices.Concat(lines[:verdict], [][]byte{[]byte("    this output began with:\n")}, lines[:repeated], lines[verdict:]), nil)
+	own := lines[:verdict]
+	if logs := slices.IndexFunc(own, func(line []byte) bool { return bytes.HasSuffix(line, []byte(".log:\n")) }); logs > 0 {
+		own = own[:logs]
+	}
+	if len(own) > first+last {
+		own = slices.Concat(own[:first], own[len(own)-last:])
+	}
+	return bytes.Join(slices.Concat(lines[:verdict], [][]byte{[]byte("    the test's own first and last lines:\n")}, own, lines[verdict:]), nil)
 }
 
 // note keeps the result of a test function. If several runs have it, a failure counts most and a skip least.

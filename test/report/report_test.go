@@ -44,3 +44,10 @@ func TestFailuresAndTestsThatDidNotRunAreNamed(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCauseStandsAfterTheLogsOfDaemons(t *testing.T) {
+	said := strings.Repeat("chatter\n", 20) + "the cause\nmaster.log:\n" + strings.Repeat("started\n", 50) + "--- FAIL\n"
+	if got := string(withCauseLast([]byte(said))); !strings.HasSuffix(got, "the cause\n--- FAIL\n") {
+		t.Error(got)
+	}
+}
