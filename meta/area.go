@@ -39,7 +39,7 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	if a == nil || a.Gone { // it had a border before
-		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
+		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy != nil {
 			return Reply{}, orVerdict(err, dfs.EBUSY) // what is above or below may get its number just now
 		}
 		a = &row.Area{Above: top.Area, Open: true, Whole: tx.memo.level >= 9}
@@ -73,18 +73,18 @@ type openedAreas struct {
 	list   []dfs.Ino
 }
 
-// any reports whether an area is open.
-func (o *openedAreas) any(v View) (open bool, err error) {
+// any returns an open area, or nil. If there are several, all are ending, and have the same one above.
+func (o *openedAreas) any(v View) (_ *row.Area, err error) {
 	if !o.loaded {
 		o.list, err = v.OpenAreas()
 		o.loaded = err == nil
 	}
 	for ; err == nil && len(o.list) > 0; o.list = o.list[1:] {
 		if a, err := v.AreaRow(o.list[0]); err != nil || a != nil && a.Open {
-			return true, err
+			return a, err
 		}
 	}
-	return false, err
+	return nil, err
 }
 
 // breach notes that an inode of an area may come to have names only outside of it, and of the areas above.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"dfs"
@@ -11,10 +12,21 @@ import (
 	"dfs/meta/query"
 )
 
+// unnumbered returns the first batch.
+func unnumbered(v View, folder dfs.Ino, most int) (first []Entrance, err error) {
+	err = query.EachUnnumbered(v, folder, most, func(batch []Entrance) error {
+		if first == nil {
+			first = batch
+		}
+		return nil
+	})
+	return first, err
+}
+
 // areaStep numbers some of what an area contains, as the leader does it. It reports whether the area is done.
 func areaStep(b *bench, folder dfs.Ino, most int) (done bool) {
 	b.t.Helper()
-	found, err := query.Unnumbered(b.view(), folder, most)
+	found, err := unnumbered(b.view(), folder, most)
 	if err != nil {
 		b.t.Fatalf("%v", err)
 	}
@@ -187,5 +199,36 @@ func TestSessionOfAnAreaSeesNothingElse(t *testing.T) {
 	if is, _, err := b.view().Area(inner); err != nil || is {
 		t.Errorf("a removed folder is an area: %v, %v", is, err)
 	}
+	b.check()
+}
+
+func TestAreasSideBySideEndWithOneSearch(t *testing.T) {
+	b := newBench(t)
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	one := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From)
+	two, inner, plain, last := one+1, one+2, one+3, one+4
+	for i, parent := range []dfs.Ino{dfs.RootIno, dfs.RootIno, one, one, two} {
+		b.do(&Create{Parent: parent, Name: fmt.Sprint(i), Ino: one + dfs.Ino(i), Mode: dfs.TypeDir | 0o777})
+	}
+	for _, folder := range []dfs.Ino{one, two, inner} {
+		for b.own(&PutArea{Ino: folder}); !areaStep(b, folder, 100); {
+		}
+	}
+	b.own(&EndArea{Ino: one})
+	b.own(&EndArea{Ino: two})
+	for op, want := range map[Op]dfs.Errno{&EndArea{Ino: inner}: dfs.EAGAIN, &PutArea{Ino: plain}: dfs.EBUSY} {
+		if got := b.apply(Command{Time: b.time(), Op: op}).Errno; got != want {
+			t.Errorf("%T: %v, want %v", op, got, want)
+		}
+	}
+	if _, next, err := query.LeftIn(b.view(), []dfs.Ino{one, two}, 0, 1, t.Context().Err); next != plain {
+		t.Errorf("a search that has not reached the second area goes on at %d: %v", next, err)
+	}
+	left, next, err := query.LeftIn(b.view(), []dfs.Ino{one, two}, 0, 100, t.Context().Err)
+	if err != nil || next != 0 || !slices.Equal(left[one], []dfs.Ino{inner, plain}) || !slices.Equal(left[two], []dfs.Ino{last}) {
+		t.Fatal(left, next, err)
+	}
+	b.own(&EndArea{Ino: two, Inodes: left[two], Done: true})
+	b.own(&EndArea{Ino: one, Inodes: left[one], Done: true})
 	b.check()
 }

@@ -10,7 +10,7 @@ import (
 
 // EndArea takes the border of a folder away: its inodes, and the areas in it, go to the area above. Meanwhile the row of
 // the area is both gone and open. Done says that none is left. It fails with EBUSY if something needs the border, and with
-// EAGAIN while another area is open.
+// EAGAIN while another area is open, unless that is ending beside it.
 type EndArea struct {
 	Ino    dfs.Ino
 	Inodes []dfs.Ino
@@ -26,7 +26,7 @@ func (o *EndArea) apply(tx *tx) (Reply, error) {
 		if needed, err := tx.v.NeedsBorder(o.Ino); err != nil || needed {
 			return Reply{}, orVerdict(err, dfs.EBUSY)
 		}
-		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
+		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy != nil && (!busy.Gone || busy.Above != a.Above) {
 			return Reply{}, orVerdict(err, dfs.EAGAIN)
 		}
 		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)

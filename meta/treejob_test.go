@@ -263,7 +263,7 @@ func TestNewBorderCoversATreeWhoseRemovalBeginsMeanwhile(t *testing.T) {
 	x.make(top, "f", dfs.TypeFile, 0, 0)
 	x.own(&PutArea{Ino: home, Entries: []Entrance{{Folder: home, Name: "top", Ino: top}}})
 	id := x.start(dfs.Cred{}, StartTreeJob{Kind: JobRemove, Folder: home, Name: "top"}).Token
-	rest, err := query.Unnumbered(x.view(), home, 10)
+	rest, err := unnumbered(x.view(), home, 10)
 	x.own(&PutArea{Ino: home, Entries: rest, Done: true})
 	x.own(&EndTreeJob{Job: id, Top: top, Folder: home, Name: "top", Error: "rest"})
 	if area := x.at("home/top/f").Area; err != nil || area != home {

@@ -26,7 +26,7 @@ import (
 
 // Times and bounds of numbering an area.
 const (
-	areaLook    = 1 << 16          // names that one look finds
+	areaLook    = 1 << 16          // inodes that one look at ending areas finds
 	areaBatch   = 256              // inodes in one command
 	areaEvery   = 10 * time.Second // between looks at all areas
 	areaRetry   = time.Second      // after an error
@@ -206,7 +206,7 @@ func (k *Keeper) numberAreas() {
 			} else if open {
 				failure = k.numberArea(folder)
 			} else if ending {
-				failure = k.emptyArea(folder)
+				failure = k.emptyAreas()
 			}
 			if err = errors.Join(err, failure); failure != nil {
 				k.open.Add(folder)
@@ -228,25 +228,18 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 	if k.node.Level() >= meta.TrustLevel { // an earlier leader may have begun it
 		k.unconfirmed.Store(folder, true)
 	}
-	for {
-		var found []meta.Entrance
-		err := k.node.Frozen(func(v meta.View) (err error) {
-			found, err = query.Unnumbered(v, folder, areaLook)
-			return err
+	for found := true; found; {
+		found = false
+		err := k.node.Frozen(func(v meta.View) error {
+			return query.EachUnnumbered(v, folder, areaBatch, func(batch []meta.Entrance) error {
+				r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Entries: batch})
+				found = true
+				k.numbered.Add(uint64(len(batch)))
+				return duty.OrErrno(err, r.Errno)
+			})
 		})
 		if err != nil {
 			return err
-		}
-		if len(found) == 0 {
-			break
-		}
-		for len(found) > 0 {
-			n := min(len(found), areaBatch)
-			if r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Entries: found[:n]}); err != nil || r.Errno != dfs.OK {
-				return duty.OrErrno(err, r.Errno)
-			}
-			k.numbered.Add(uint64(n))
-			found = found[n:]
 		}
 	}
 	if err := k.unpackFolder(redundancy.KeepSome(k.ctx), folder); err != nil {

@@ -45,28 +45,44 @@ func (k *Keeper) End(ctx context.Context, folder dfs.Ino) (done bool, err error)
 // Certified reports whether tokens or certificates are limited to an area.
 func (k *Keeper) Certified(v meta.View, area dfs.Ino) (bool, error) { return k.certified(v, area) }
 
-// emptyArea gives what an ending area has to the area above, until one frozen state has nothing left.
-func (k *Keeper) emptyArea(folder dfs.Ino) error {
+// emptyAreas gives what ending areas have to the area above, until one frozen state has nothing left. Each search reads all
+// inodes, so they share it.
+func (k *Keeper) emptyAreas() error {
 	for from := dfs.Ino(0); ; {
-		var found []dfs.Ino
+		var folders []dfs.Ino
+		var left map[dfs.Ino][]dfs.Ino
+		whole := from == 0
 		err := k.node.Frozen(func(v meta.View) (err error) {
-			found, err = query.LeftIn(v, folder, from, areaLook, k.ctx.Err)
+			if folders, err = endingIn(v); err == nil && len(folders) > 0 {
+				left, from, err = query.LeftIn(v, folders, from, areaLook, k.ctx.Err)
+			}
 			return err
 		})
-		if err != nil {
+		if err != nil || len(folders) == 0 {
 			return err
 		}
-		if len(found) == 0 && from == 0 {
-			r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Done: true}, nil)
-			return duty.OrErrno(err, r.Errno)
-		}
-		for batch := range slices.Chunk(found, areaBatch) {
-			if r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Inodes: batch}, batch); err != nil || r.Errno != dfs.OK {
-				return duty.OrErrno(err, r.Errno)
+		for _, folder := range folders {
+			if whole && from == 0 && len(left[folder]) == 0 {
+				if r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Done: true}, nil); err != nil || r.Errno != dfs.OK {
+					return duty.OrErrno(err, r.Errno)
+				}
+			}
+			for batch := range slices.Chunk(left[folder], areaBatch) {
+				if r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Inodes: batch}, batch); err != nil || r.Errno != dfs.OK {
+					return duty.OrErrno(err, r.Errno)
+				}
 			}
 		}
-		if from = 0; len(found) >= areaLook {
-			from = found[len(found)-1]
-		}
 	}
+}
+
+// endingIn lists the areas that are losing their borders. No new area is open beside them.
+func endingIn(v meta.View) ([]dfs.Ino, error) {
+	open, err := v.OpenAreas()
+	if err != nil || len(open) == 0 {
+		return nil, err
+	} else if ending, err := v.Ending(open[0]); !ending {
+		return nil, err
+	}
+	return open, nil
 }

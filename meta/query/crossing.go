@@ -49,22 +49,28 @@ func SchedulesBetween(v meta.View, area, other dfs.Ino) (list []meta.AreaSchedul
 	return list, err
 }
 
-// LeftIn lists about limit inodes and inner areas that an ending area still has, from a number on. It reads all inodes:
-// programs can move folders out meanwhile, and removed files are in no tree.
-func LeftIn(v meta.View, folder, from dfs.Ino, limit int, stop func() error) (list []dfs.Ino, err error) {
+// LeftIn lists about limit inodes and inner areas that some ending areas still have, from a number on. next is 0 at the end.
+// It reads all inodes: programs can move folders out meanwhile, and removed files are in no tree.
+func LeftIn(v meta.View, folders []dfs.Ino, from dfs.Ino, limit int, stop func() error) (left map[dfs.Ino][]dfs.Ino, next dfs.Ino, err error) {
+	left = map[dfs.Ino][]dfs.Ino{}
+	for _, folder := range folders {
+		left[folder] = nil
+	}
 	err = v.Rows.Scan(row.Key0(row.KindArea), row.Key0(row.KindArea+1), func(k, b []byte) (bool, error) {
 		a, err := row.DecodeArea(b)
-		if a.Above == folder {
-			list = append(list, dfs.Ino(row.Number(k, 0)))
+		if list, ends := left[a.Above]; ends {
+			left[a.Above] = append(list, dfs.Ino(row.Number(k, 0)))
 		}
 		return true, err
 	})
 	err = cmp.Or(err, v.Rows.Scan(row.Key1(row.KindInode, uint64(from)), row.Key0(row.KindInode+1), func(k, b []byte) (bool, error) {
 		in, err := row.DecodeInode(dfs.Ino(row.Number(k, 0)), b)
-		if in.Area == folder {
-			list = append(list, in.Ino)
+		if list, ends := left[in.Area]; ends {
+			if left[in.Area], limit = append(list, in.Ino), limit-1; limit == 0 {
+				next = in.Ino
+			}
 		}
-		return len(list) < limit, cmp.Or(err, stop())
+		return next == 0, cmp.Or(err, stop())
 	}))
-	return list, err
+	return left, next, err
 }

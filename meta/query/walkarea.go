@@ -9,35 +9,41 @@ import (
 	"dfs/meta/versions"
 )
 
-// Unnumbered lists at most limit names in an area whose inodes have the number of the area above.
-func Unnumbered(v meta.View, folder dfs.Ino, limit int) (list []meta.Entrance, err error) {
+// EachUnnumbered calls fn with batches of the names in an area whose inodes have the number of the area above, until fn fails.
+func EachUnnumbered(v meta.View, folder dfs.Ino, batch int, fn func([]meta.Entrance) error) error {
 	a, err := v.AreaRow(folder)
 	if err != nil || a == nil {
-		return nil, err
+		return err
 	}
-	err = walkArea(v, folder, func(dir dfs.Ino, name string, in *row.Inode) (bool, error) {
+	var list []meta.Entrance
+	err = walkArea(v, folder, func(dir dfs.Ino, name string, in *row.Inode) error {
 		outer, err := v.Outer(in)
 		if err == nil && outer == a.Above {
-			list = append(list, meta.Entrance{Folder: dir, Name: name, Ino: in.Ino})
+			if list = append(list, meta.Entrance{Folder: dir, Name: name, Ino: in.Ino}); len(list) == batch {
+				list, err = nil, fn(list)
+			}
 		}
-		return len(list) < limit, err
+		return err
 	})
-	return list, err
+	if err != nil || len(list) == 0 {
+		return err
+	}
+	return fn(list)
 }
 
 // EachFileOfArea calls fn for each name of a file in an area, until fn fails.
 func EachFileOfArea(v meta.View, folder dfs.Ino, fn func(*row.Inode) error) error {
-	return walkArea(v, folder, func(_ dfs.Ino, _ string, in *row.Inode) (bool, error) {
+	return walkArea(v, folder, func(_ dfs.Ino, _ string, in *row.Inode) error {
 		if !in.IsFile() || in.Area != folder {
-			return true, nil
+			return nil
 		}
-		return true, fn(in)
+		return fn(in)
 	})
 }
 
-// walkArea calls fn for each name in an area, until it returns false. A folder comes before what it contains. The walk
+// walkArea calls fn for each name in an area, until it fails. A folder comes before what it contains. The walk
 // leaves out what areas within this one contain. Old versions of objects and delete markers come without a name.
-func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) (more bool, err error)) error {
+func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) error) error {
 	todo := []dfs.Ino{folder}
 	removals, err := v.Removals()
 	if err != nil {
@@ -51,14 +57,11 @@ func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in 
 		}
 	}
 	buckets := map[dfs.Ino]bool{folder: true}
-	for more := true; len(todo) > 0 && more; {
+	for len(todo) > 0 {
 		dir := todo[len(todo)-1]
 		if todo = todo[:len(todo)-1]; buckets[dir] {
-			err := versions.EachBelow(v.Rows, dir, func(in *row.Inode) (_ bool, err error) {
-				more, err = fn(dir, "", in)
-				return more, err
-			})
-			if err != nil || !more {
+			err := versions.EachBelow(v.Rows, dir, func(in *row.Inode) (bool, error) { return true, fn(dir, "", in) })
+			if err != nil {
 				return err
 			}
 		}
@@ -75,7 +78,7 @@ func walkArea(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in 
 				if err != nil {
 					return false, err
 				}
-				if more, err = fn(dir, e.Name, in); err != nil || !more {
+				if err := fn(dir, e.Name, in); err != nil {
 					return false, err
 				}
 				if in.IsDir() && in.Area != in.Ino {

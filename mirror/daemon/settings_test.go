@@ -246,3 +246,24 @@ func TestPromotionGoesBackWithoutAPurgedFile(t *testing.T) {
 		}
 	})
 }
+
+func TestRejoinEndsTheBoundariesOfNestedQuotas(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, folders := t.Context(), []string{"a", "a/x", "a/y", "b", "b/x", "b/x/deep", "c"}
+		for _, name := range folders {
+			req := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.mkdir("q/" + name), BytesMax: new(int64(1 << 30))}
+			for !must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, req)).Ready {
+				time.Sleep(time.Millisecond)
+			}
+			source.write("q/"+name+"/f", 1)
+		}
+		target.now(id)
+		target.promote(id)
+		source.now(source.follow(target, true, 0))
+		for _, name := range folders {
+			if a := must(source.fs.Stat(ctx, "/top/q/"+name+"/f")); a.Area != dfs.Ino(source.top) {
+				t.Errorf("%s is in the subvolume %d", name, a.Area)
+			}
+		}
+	})
+}

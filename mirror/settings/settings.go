@@ -229,13 +229,24 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 			return err
 		})
 	}
-	for _, q := range s.Quotas { // last, since the end of a quota ends a border that nothing else needs
-		if lift {
-			q = &mirrorpb.Settings_Quota{Kind: q.Kind, Number: q.Number, Path: q.Path}
-		}
-		set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) error {
-			return setQuota(ctx, conn, folder, q)
+	// Quotas come last, since the end of one ends a border that nothing else needs. The leader ends many borders with one search.
+	for pause := range wait.Backoff(10*time.Millisecond, time.Second) {
+		s.Quotas = slices.DeleteFunc(s.Quotas, func(q *mirrorpb.Settings_Quota) bool {
+			if lift {
+				q = &mirrorpb.Settings_Quota{Kind: q.Kind, Number: q.Number, Path: q.Path}
+			}
+			pending := false
+			set("a quota", q.Path, func(ctx context.Context, conn *grpc.ClientConn, folder uint64) (err error) {
+				pending, err = setQuota(ctx, conn, folder, q, !lift)
+				return err
+			})
+			return !pending
 		})
+		if len(s.Quotas) == 0 {
+			break
+		} else if !wait.For(ctx, pause) {
+			return refused, ctx.Err()
+		}
 	}
 	for _, at := range unless(replaced == nil, s.Subvolumes) {
 		if _, err := find(ctx, fs, top, string(at)); !errors.Is(err, dfs.ENOENT) && !errors.Is(err, dfs.ENOTDIR) { // else it is excluded, or newer
@@ -315,7 +326,7 @@ func pathOf(ctx context.Context, fs *client.FS, folder dfs.Ino) (string, error) 
 	return "", errors.Join(err, errors.New("cannot find the path of the folder"))
 }
 
-func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirrorpb.Settings_Quota) error {
+func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirrorpb.Settings_Quota, waits bool) (pending bool, _ error) {
 	req := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_Kind(q.Kind), Number: q.Number, BytesMax: &q.BytesMax, FilesMax: &q.FilesMax, BytesSoft: &q.BytesSoft, FilesSoft: &q.FilesSoft}
 	if q.GraceSeconds != 0 {
 		req.GraceSeconds = &q.GraceSeconds
@@ -323,16 +334,16 @@ func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirr
 	if req.Kind == adminpb.Quota_FOLDER {
 		req.Number = folder
 	} else if dfs.Ino(folder) != dfs.RootIno {
-		return status.Errorf(codes.FailedPrecondition, "that of %s %d would count in the whole cluster", strings.ToLower(req.Kind.String()), q.Number)
+		return false, status.Errorf(codes.FailedPrecondition, "that of %s %d would count in the whole cluster", strings.ToLower(req.Kind.String()), q.Number)
 	}
 	for pause := range wait.Backoff(10*time.Millisecond, time.Second) {
 		if reply, err := adminpb.NewAdminClient(conn).SetQuota(ctx, req); err != nil || reply.Ready {
-			return err
-		} else if !wait.For(ctx, pause) {
+			return false, err
+		} else if !waits || !wait.For(ctx, pause) {
 			break
 		}
 	}
-	return ctx.Err()
+	return true, ctx.Err()
 }
 
 // inherit leaves a tenant's folder to the rules of its admin, and older masters to theirs.
