@@ -15,7 +15,10 @@ import (
 func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 	first := dfs.Ino(0)
 	if r.Links > 1 {
-		first = w.links[r.ID]
+		if err := w.noteHome(at, r); err != nil {
+			return err
+		}
+		first = w.links[w.linkKey(r)]
 	}
 	if w.skipping() && (r.Links <= 1 && !r.InBase || first != 0) {
 		return nil
@@ -52,7 +55,7 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 func (w *writer) orLose(at place, err error) error {
 	if errors.Is(err, errKept) || w.Staging != nil && (errors.Is(err, ErrSkip) || errors.Is(err, dfs.EXDEV)) {
 		if at.in.keeps = true; errors.Is(err, dfs.EXDEV) {
-			err = fmt.Errorf("%w: its other name is in another subvolume here: exclude this name and copy it from the other one, or choose a new target", ErrSkip)
+			err = fmt.Errorf("%w: a folder has become a subvolume meanwhile: run this again", ErrSkip)
 		}
 		return w.lose(at, err)
 	}
@@ -67,9 +70,33 @@ func (w *writer) resumeOffset() int64 {
 	return w.Resume.Offset
 }
 
+// linkKey names the copy that hard links share. No link leaves a subvolume, so with Staging each gets a copy of its own.
+// A mirror fails instead, since its next round takes one inode for granted.
+type linkKey struct {
+	id   uint64
+	area dfs.Ino
+}
+
+func (w *writer) linkKey(r *tree.Record) linkKey {
+	if w.Staging == nil {
+		return linkKey{id: r.ID}
+	}
+	return linkKey{r.ID, w.dir.area.top.attr.Ino}
+}
+
+func (w *writer) noteHome(at place, r *tree.Record) error {
+	area := w.linkKey(r).area
+	if home, seen := w.homes[r.ID]; seen && home != area {
+		return w.lose(at, errors.New("its hard link: the other name is in another subvolume here, so this one is a copy"))
+	} else if area != 0 {
+		w.homes[r.ID] = area
+	}
+	return nil
+}
+
 func (w *writer) noteLink(r *tree.Record, a *dfs.Attr) {
 	if r.Links > 1 {
-		if w.links[r.ID] = a.Ino; a.Nlink > 1 {
+		if w.links[w.linkKey(r)] = a.Ino; a.Nlink > 1 {
 			w.taken[a.Ino] = struct{}{}
 		}
 	}

@@ -101,7 +101,7 @@ var root = dfs.Cred{Checked: true}
 func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, opts Options) (Stats, error) {
 	w := &writer{
 		Options: opts, fs: fs, top: top, synced: time.Now(), seed: maphash.MakeSeed(),
-		links: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{},
+		links: map[linkKey]dfs.Ino{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{},
 	}
 	w.calls.SetLimit(callsMax)
 	// The context of a record may end with the source, before the calls in the background do.
@@ -137,7 +137,8 @@ type writer struct {
 	synced  time.Time
 	seed    maphash.Seed
 
-	links map[uint64]dfs.Ino   // the copies of files with several names, by ID
+	links map[linkKey]dfs.Ino  // the copies of files with several names
+	homes map[uint64]dfs.Ino   // for Staging: the subvolume of the first name, by ID
 	taken map[dfs.Ino]struct{} // those of them that existed before, and may have wrong names too
 
 	staged    []File

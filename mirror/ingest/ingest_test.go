@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
@@ -656,4 +657,22 @@ func sparesWhatWasExcluded(r *rig) {
 	r.spec.Exclude = [][]byte{[]byte("/proj/raw")}
 	r.is([]any{restore(), r.names("")}, "[<nil> [moved proj]]")
 	r.is([]any{r.names("moved"), r.names("moved/raw")}, "[[raw] [data]]")
+}
+
+func TestHardLinkIntoAnotherSubvolumeBecomesACopy(t *testing.T) {
+	c, dir := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3}), t.TempDir()
+	must(0, os.Chmod(filepath.Dir(dir), 0o755))
+	r := &rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to"), Manifest: []byte(t.TempDir()), Confirmed: true, Delete: true}}
+	r.sh("mkdir a b; touch gone")
+	r.run()
+	r.is(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := mirrorpb.NewMirrorsClient(conn).Inherit(ctx, &mirrorpb.InheritRequest{Folder: uint64(r.stat("b").Ino), Subvolume: true})
+		return err
+	}), nil)
+	r.sh("rm gone; seq 100000 >a/1; ln a/1 a/2; ln a/1 b/1; ln a/1 b/2")
+	for _, copies := range []int{2, 0} {
+		r.is(r.try(), nil)
+		r.equal("a/1", "a/2", "b/1", "b/2")
+		r.is([]any{len(r.lost), r.Copied.Files, r.stat("a/1").Nlink, r.stat("b/1").Nlink, r.names("")}, []any{2, copies, 2, 2, "[a b]"})
+	}
 }

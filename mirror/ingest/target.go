@@ -91,8 +91,9 @@ const mountsWait = 45 * time.Second
 func (j *job) awaitMounts(ctx context.Context) error {
 	question := questionOf(&mirrorpb.DeltaRequest{Flush: true})
 	for began, told := time.Now(), false; j.targetHasFiles(); told = true {
-		switch _, err := j.fs.Ask(ctx, root, j.top.Ino, question); {
-		case !errors.Is(err, dfs.EBUSY) && !errors.Is(err, dfs.ETIMEDOUT): // older masters do not know the question
+		_, err := j.fs.Ask(ctx, root, j.top.Ino, question)
+		switch errno, refused := errors.AsType[dfs.Errno](err); {
+		case err == nil, ctx.Err() != nil, refused && errno != dfs.EBUSY && errno != dfs.ETIMEDOUT && errno != dfs.EIO: // older masters do not know the question
 			return ctx.Err()
 		case time.Since(began) > mountsWait:
 			j.lose(".", errors.New("a mount has not written back, and its older changes may still replace these files: see 'dfs clients list', and run this again"))
