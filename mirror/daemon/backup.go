@@ -23,15 +23,19 @@ func (w *worker) openRepository(ctx context.Context, accepted bool) error {
 		return nil
 	}
 	p, s := w.copy.Plan, w.state
-	place, err := w.cfg.Store(store.Location{
+	at := store.Location{
 		URL: p.Place, Endpoint: p.Endpoint, Region: p.Region, CACert: p.CaCert, AccessKey: w.secrets.AccessKey, SecretKey: w.secrets.SecretKey,
-	})
+	}
+	place, err := w.cfg.Store(at)
 	if err != nil {
 		return err
 	}
 	unbound := s.Repository == "" || accepted
 	repo, err := restic.Open(ctx, place, string(w.secrets.Password))
 	if errors.Is(err, restic.ErrNoRepository) && unbound {
+		if own, _ := at.FolderIn(ctx, w.fs.ClusterMap().Cluster); own != 0 && !accepted { // a local folder is no bucket
+			return question{errors.New("the bucket is in this cluster, and may be lost with the folder: choose another one, or run 'dfs backup accept'"), mirrorpb.State_REPOSITORY}
+		}
 		repo, err = restic.Init(ctx, place, string(w.secrets.Password))
 	} else if err == nil && repo.ID() != s.Repository && !unbound {
 		err = restic.ErrReplaced

@@ -193,7 +193,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	lacks := followed && !bytes.Equal(theirs.Excluded, hashOfPatterns(nil))
 	if !followed {
 		err = r.ask(mirrorpb.State_ORIGIN, "the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
-	} else if lacks && !r.answers(mirrorpb.State_TENANTS) { // which is asked after this one
+	} else if lacks && r.asked != mirrorpb.State_TENANTS { // which is asked only after this one was answered
 		err = r.ask(mirrorpb.State_REJOIN, "the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
 	}
 	if err != nil {

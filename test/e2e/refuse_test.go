@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"dfs"
-
 	"golang.org/x/sys/unix"
+
+	"dfs"
 )
 
 // snapshot reads every file below a folder, to prove that a refusal changed nothing. Locks and the time stamp may change.

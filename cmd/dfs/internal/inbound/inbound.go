@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
 	"time"
@@ -111,15 +110,6 @@ func (o *options) register(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// refuseTopIn fails for an exclude that repeats the path of the copy's top. It would protect nothing from --delete.
-func (o *options) refuseTopIn(pattern []byte, top, flag string) error {
-	below, is := strings.CutPrefix(string(pattern), path.Clean("/"+top)+"/")
-	if is && !exclude.Matches(o.job.Exclude, "/"+below) {
-		return cli.Usagef("cannot exclude %q alone: a path begins at the folder of %s, so write %q", pattern, flag, "/"+below)
-	}
-	return nil
-}
-
 // read completes the job with all that needs no cluster.
 func (o *options) read(source, target string) error {
 	if source == "" || target == "" {
@@ -132,14 +122,10 @@ func (o *options) read(source, target string) error {
 	if o.job.Exclude, err = exclude.Parse(o.exclude); err != nil {
 		return cli.Usagef("%w", err)
 	}
-	if err := cmp.Or(refuseFullPaths(o.job.Exclude, source), refuseFullPaths(o.job.Exclude, target)); err != nil {
-		return err
-	}
-	for _, p := range o.job.Exclude {
-		err = cmp.Or(err, o.refuseTopIn(p, string(o.job.Only), "--only"))
-		if o.fromRoot {
-			err = cmp.Or(err, o.refuseTopIn(p, target, "--root"))
-		}
+	x := o.job.Exclude
+	err = cmp.Or(command.RefuseFullPaths(x, source), command.RefuseFullPaths(x, target), command.RefuseTopIn(x, string(o.job.Only), "--only"))
+	if o.fromRoot {
+		err = cmp.Or(err, command.RefuseTopIn(x, target, "--root"))
 	}
 	if err != nil {
 		return err
@@ -157,17 +143,5 @@ func (o *options) read(source, target string) error {
 		source, err = input.Path(source)
 	}
 	o.job.Source, o.job.Rate, o.job.Manifest, o.job.Timeout = []byte(source), *rate, []byte(o.manifest), o.Timeout
-	return err
-}
-
-// refuseFullPaths fails for a pattern that names a file by its path on this machine. It would match nothing, and protect nothing from --delete.
-func refuseFullPaths(patterns [][]byte, top string) error {
-	exists := func(name string) bool { _, err := os.Lstat(name); return err == nil }
-	top, err := input.Path(top)
-	for _, p := range patterns {
-		if below, is := strings.CutPrefix(string(p), top+"/"); is && err == nil && exists(string(p)) && !exists(top+string(p)) {
-			return cli.Usagef("cannot exclude %q: a path begins at the top of the copy, so write %q", p, "/"+below)
-		}
-	}
 	return err
 }
