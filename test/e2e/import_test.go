@@ -48,6 +48,11 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 	h.run(0, env+failsWith("AWS_SECRET_ACCESS_KEY=x dfs import s3://box/from box/to", "secret key .* is wrong")+
 		failsWith("dfs import s3://box/from box --delete --yes", "overlap")+failsWith("dfs import s3://box box/in", "overlap")+
 		"dfs import s3://box/from box/to; dfs import s3://box/from box/to -o json | grep 'read_bytes.: 0'")
+	h.startMirror()
+	backUp := "dfs backup add new s3://box/vault --password-file pw"
+	h.run(0, env+"echo secret >pw; "+failsWith(backUp+" --exclude $PWD/new/home", "a path begins")+
+		failsWith("dfs mirror add 127.0.0.1:1 copy --from /site --exclude /site/db", "a path begins")+
+		failsWith(backUp, "in this cluster")+"test ! -e box/vault; dfs backup accept new; test -e box/vault/config; dfs backup pause new")
 	describe := func(key string) string {
 		var text strings.Builder
 		header, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil)
