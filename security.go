@@ -1,7 +1,8 @@
 package dfs
 
 import (
-	"fmt"
+	"encoding/binary"
+	"encoding/hex"
 	"slices"
 	"strings"
 )
@@ -66,7 +67,13 @@ func (m *ClusterMap) Security() Security {
 const RevokedPrefix = "revoked-"
 
 // RevokedSetting returns the name of the setting that ends a certificate.
-func RevokedSetting(id uint64) string { return fmt.Sprintf("%s%016x", RevokedPrefix, id) }
+func RevokedSetting(id uint64) string { return string(appendRevoked(nil, id)) }
 
-// Revoked reports whether an admin has ended the certificate with an id.
-func (m *ClusterMap) Revoked(id uint64) bool { return m != nil && m.Settings[RevokedSetting(id)] != "" }
+func appendRevoked(b []byte, id uint64) []byte {
+	return hex.AppendEncode(append(b, RevokedPrefix...), binary.BigEndian.AppendUint64(make([]byte, 0, 8), id))
+}
+
+// Revoked reports whether an admin has ended the certificate with an id. Each request asks, so it allocates nothing.
+func (m *ClusterMap) Revoked(id uint64) bool {
+	return m != nil && m.Settings[string(appendRevoked(make([]byte, 0, 32), id))] != ""
+}

@@ -18,6 +18,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/internal/wait"
 )
 
 // Server serves gRPC and lines at one address.
@@ -455,7 +456,7 @@ func (s *Server) call(l *line, o *opening) (more bool) {
 	ctx := context.WithValue(metadata.NewIncomingContext(s.ctx, o.md), lineKey{}, l)
 	var cancel context.CancelFunc
 	if o.timeout > 0 {
-		ctx, cancel = context.WithTimeout(ctx, o.timeout)
+		ctx, cancel = wait.Bound(ctx, o.timeout) // most reads end without waiting
 	} else {
 		ctx, cancel = context.WithCancel(ctx)
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,8 +29,8 @@ func childOf(parent int) int {
 		return 0
 	}
 	defer proc.Close()
-	names, _ := proc.Readdirnames(-1) // without looking at each: processes come and go
-	for _, name := range names {
+	names, _ := proc.Readdirnames(-1)             // without looking at each: processes come and go
+	for _, name := range slices.Backward(names) { // it is mostly among the newest
 		pid, err := strconv.Atoi(name)
 		if err != nil {
 			continue
@@ -557,16 +558,16 @@ func TestCrashAgainAndAgainEndsTheMount(t *testing.T) {
 		}
 		return nil
 	}))
-	must(t, eventually(60*time.Second, "the supervisor to give up", func() error {
-		if !m.alive() {
-			return nil
+	// A worker that lives for a second resets the count, so eventually would pause for too long on a busy machine.
+	for deadline := time.Now().Add(3 * time.Minute); m.alive(); time.Sleep(40 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the supervisor does not give up")
 		}
 		if worker := m.worker(); worker != 0 && worker != last {
 			_ = unix.Kill(worker, unix.SIGABRT) // as a Go program that crashes
 			last = worker
 		}
-		return errors.New("it goes on")
-	}))
+	}
 	if mounted(m.dir) {
 		t.Error("a dead mount is left")
 	}
