@@ -64,8 +64,7 @@ func newHealthMute(g *global) *cobra.Command {
 		Use:   "mute CODE --for TIME",
 		Short: "Silence a known warning for a while",
 		Long: `The reasons with this code do not count for the health, the exit code of dfs status, alerts
-and the hook. dfs status still names the code. A critical reason always counts,
-except CHUNKS_UNREADABLE while exactly the chunks are lost that were when you muted it.`,
+and the hook. dfs status still names the code. A critical reason always counts.`,
 		Example: "  dfs health mute SERVER_SLOW --for 4h",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"encoding/binary"
 	"maps"
 	"math/bits"
 	"slices"
@@ -26,7 +25,6 @@ type State struct {
 	Chunks   uint64    // with missing fragments
 	Critical uint64    // of these, chunks that the next loss makes unreadable
 	Lost     uint64    // of these, chunks that cannot be read now
-	LostSum  uint32    // a checksum of their ids, in any order
 	Waiting  uint64    // missing fragments whose position has no server that is up
 	Bytes    uint64    // to restore now; without unreadable chunks, because other work waits for these bytes
 	Dead     uint64    // chunks without live bytes
@@ -88,7 +86,7 @@ func (l *missingPart) rank() int {
 // +checklocks:x.mu
 func (x *chunkIndex) setMissingLocked(pg dfs.PG, id dfs.ChunkID, now missingPart) {
 	if was, ok := x.missing[id]; ok {
-		x.countLocked(id, pg, &was, -1)
+		x.countLocked(pg, &was, -1)
 		x.eachRepairLocked(id, &was, func(tasks map[dfs.ChunkID]bool) { delete(tasks, id) })
 		delete(x.missing, id)
 	}
@@ -99,14 +97,14 @@ func (x *chunkIndex) setMissingLocked(pg dfs.PG, id dfs.ChunkID, now missingPart
 		return
 	}
 	x.missing[id] = now
-	x.countLocked(id, pg, &now, 1)
+	x.countLocked(pg, &now, 1)
 	x.eachRepairLocked(id, &now, func(tasks map[dfs.ChunkID]bool) { tasks[id] = true })
 }
 
 // countLocked adds a chunk to the figures, or takes it away with n -1.
 //
 // +checklocks:x.mu
-func (x *chunkIndex) countLocked(id dfs.ChunkID, pg dfs.PG, l *missingPart, n int) {
+func (x *chunkIndex) countLocked(pg dfs.PG, l *missingPart, n int) {
 	if l.pins {
 		if x.pins[pg] += n; x.pins[pg] == 0 {
 			delete(x.pins, pg)
@@ -120,7 +118,6 @@ func (x *chunkIndex) countLocked(id dfs.ChunkID, pg dfs.PG, l *missingPart, n in
 	switch {
 	case l.spare < 0:
 		st.Lost += uint64(n)
-		st.LostSum += uint32(n) * dfs.CRC(binary.BigEndian.AppendUint64(nil, uint64(id)))
 		if x.lost[pg] += n; x.lost[pg] == 0 {
 			delete(x.lost, pg)
 		}

@@ -13,7 +13,7 @@ import (
 func TestLostChunksNameADiskWhenNoServerIsDown(t *testing.T) {
 	for alive, want := range map[bool]string{true: "disk", false: "servers that are down"} {
 		d := diagnosis{s: &Server{group: idleGroup()}, StatusReply: &adminpb.StatusReply{Servers: []*adminpb.Server{{Alive: alive}}, Repair: &adminpb.Repair{Chunks: 2, Lost: 2}}}
-		if d.repair(d.Repair, false); len(d.Reasons) != 2 || !strings.Contains(d.Reasons[0].Next, want) || !strings.Contains(d.Reasons[1].Next, want) {
+		if d.repair(false); len(d.Reasons) != 2 || !strings.Contains(d.Reasons[0].Next, want) || !strings.Contains(d.Reasons[1].Next, want) {
 			t.Errorf("got %v, want %q", d.Reasons, want)
 		}
 	}
@@ -38,7 +38,7 @@ func TestServerThatHasNotFoundTheLeaderIsDown(t *testing.T) {
 func TestRepairBesideAFullServerAsksForRoom(t *testing.T) {
 	for free, want := range map[uint64]string{0: "make room", 1 << 29: "nothing"} {
 		d := diagnosis{StatusReply: &adminpb.StatusReply{Servers: []*adminpb.Server{{Alive: true, TotalBytes: 1 << 30, FreeBytes: free}}, Repair: &adminpb.Repair{Chunks: 2}}}
-		if d.repair(d.Repair, false); len(d.Reasons) != 1 || !strings.HasPrefix(d.Reasons[0].Next, want) {
+		if d.repair(false); len(d.Reasons) != 1 || !strings.HasPrefix(d.Reasons[0].Next, want) {
 			t.Errorf("got %v, want %q", d.Reasons, want)
 		}
 	}

@@ -72,12 +72,11 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	if len(out.Servers) > 0 {
 		d.groups(snap.unused)
 	}
-	missing := d.withoutMutedLoss(snap.m.Settings)
-	d.repair(missing, missing.GetLost() > 0 && s.keepsUnknown())
-	if len(snap.unchecked) > 0 && missing.GetChunks() == 0 {
+	d.repair(out.Repair.GetLost() > 0 && s.keepsUnknown())
+	if len(snap.unchecked) > 0 && out.Repair.GetChunks() == 0 {
 		d.say("REPAIRING", warning, "wait a moment", "chunk server %s has rejoined, and is checking whether its disks lack data", snap.unchecked[0])
 	}
-	d.awayDisks(missing)
+	d.awayDisks()
 	d.leader()
 	s.scrubber.Reasons(out.Masters, d.say)
 	d.masters()
@@ -243,12 +242,10 @@ func (d *diagnosis) groups(unused map[dfs.Layout]bool) {
 	}
 }
 
-func isDown(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() }
-
 // repair looks for missing fragments. restored says that the metadata comes from a backup.
-func (d *diagnosis) repair(r *adminpb.Repair, restored bool) {
-	down := slices.ContainsFunc(d.Servers, isDown)
-	if r.GetLost() > 0 && down {
+func (d *diagnosis) repair(restored bool) {
+	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
+	if r := d.Repair; r.GetLost() > 0 && down {
 		d.say("CHUNKS_UNREADABLE", critical, d.downAdvice()+"; "+resumeAdvice(d.s.mapNow())+"dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
@@ -256,7 +253,7 @@ func (d *diagnosis) repair(r *adminpb.Repair, restored bool) {
 	} else if r.GetLost() > 0 {
 		d.say("CHUNKS_UNREADABLE", critical, resumeAdvice(d.s.mapNow())+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%s cannot be read, although all servers are up", chunkCount(r.Lost))
 	}
-	if r.GetChunks() > 0 {
+	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
 		if r.Lost > 0 && !down {
 			next = "put a missing disk back, if there is one: only the chunks that can be read are restored by themselves"
@@ -272,9 +269,9 @@ func (d *diagnosis) repair(r *adminpb.Repair, restored bool) {
 }
 
 // awayDisks looks for data that depends on disks which their servers still wait for.
-func (d *diagnosis) awayDisks(r *adminpb.Repair) {
+func (d *diagnosis) awayDisks() {
 	l, m := d.s.leading.Load(), d.s.mapNow()
-	if l == nil || m == nil || r.GetLost() > 0 {
+	if l == nil || m == nil || d.Repair.GetLost() > 0 {
 		return
 	}
 	away := l.keeper.AwayDisks(m)

@@ -40,10 +40,8 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 	if chunks := l.keeper.State(); chunks.Epoch != 0 {
 		reply.SingleBytes = &chunks.Single
 	}
-	for _, m := range st.Mutes { // a muted fault is still there, but no restart makes a loss worse
-		if m.Code != unreadable {
-			st.Reasons = append(st.Reasons, m.Reasons...)
-		}
+	for _, m := range st.Mutes { // a muted fault is still there
+		st.Reasons = append(st.Reasons, m.Reasons...)
 	}
 	for _, r := range st.Reasons {
 		if health.Find(r.Code).StopsRestarts && (r.Code != "SERVER_DOWN" || missesServer(s.mapNow(), st.Servers)) {

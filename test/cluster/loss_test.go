@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,14 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-
 	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
+
+	"google.golang.org/protobuf/proto"
 )
 
 // lostFiles returns what 'dfs check --lost' lists.
@@ -244,45 +242,6 @@ func TestSwappedDisksNameTheirServers(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		if !c.hasLogged("this folder belongs to chunk-1") || !c.hasLogged("this folder belongs to chunk-2") || c.hasLogged("dfs servers remove") {
 			t.Errorf("the log has:\n%s", &c.said)
-		}
-	})
-}
-
-func TestMutedLossHidesNoOtherOne(t *testing.T) {
-	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
-		mute := func() error {
-			return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-				return errorOf(adminpb.NewAdminClient(conn).Mute(ctx, &adminpb.MuteRequest{Code: "CHUNKS_UNREADABLE", Seconds: 3600}))
-			})
-		}
-		servers := []string{"chunk-1", "chunk-2", "chunk-3"}
-		for i, path := range []string{"/first", "/second"} {
-			u := user{t, "A", c.dialNow()}
-			if u.writeFile(path, content(1, 5000)); i > 0 {
-				u.unlink(dfs.RootIno, "first") // so the number of lost chunks stays
-			}
-			c.ok(u.fs.Close())
-			if c.lose(servers...); mute() == nil {
-				t.Fatal("data is given up whose servers may return")
-			}
-			for i, name := range servers {
-				servers[i] = c.AddChunkServer()
-				c.ok(c.change(&adminpb.SetServerRequest{Name: name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
-			}
-			time.Sleep(time.Minute)
-			if st, _ := c.Status(); st.GetHealth() != "critical" {
-				t.Fatalf("without %s: %v", path, st.Reasons)
-			}
-			c.ok(mute())
-			time.Sleep(10 * time.Second) // the leader checks the chunks against the new map
-			var turn *adminpb.RestartTurnReply
-			err := c.Call(func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-				turn, err = adminpb.NewAdminClient(conn).RestartTurn(ctx, &adminpb.RestartTurnRequest{Name: "a restart"})
-				return err
-			})
-			if st, _ := c.Status(); st.GetHealth() != "ok" || st.Repair.Lost == 0 || err != nil || turn.Wait != "" {
-				t.Fatalf("%v, %v; a restart: %v, %v", st.Reasons, st.Repair, turn, err)
-			}
 		}
 	})
 }
