@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"dfs"
@@ -107,63 +105,4 @@ func TestFileThatMovesPastTheMarkingKeepsAVersion(t *testing.T) {
 		}
 	}
 	b.check()
-}
-
-func TestPagesThatEndAmongHiddenVersionsMissNothing(t *testing.T) {
-	b := newBench(t)
-	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
-	b.do(&SetAttr{Ino: dfs.RootIno, Mode: new(uint32(0o777))})
-	b.own(&PutVersioning{Bucket: dfs.RootIno, Entries: []Entrance{{}}})
-	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
-	ino, rng := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From), rand.New(rand.NewPCG(1, 2))
-	create := func(in dfs.Ino, name string, mode uint32) dfs.Ino {
-		ino++
-		return b.do(&Create{Parent: in, Name: name, Ino: ino, Mode: mode}).Attr.Ino
-	}
-	for _, mode := range []uint32{0o700, 0o755} {
-		for i := range 6 {
-			dir := create(dfs.RootIno, fmt.Sprint(i), dfs.TypeDir|mode)
-			for range rng.IntN(12) >> (mode & 1) {
-				name := fmt.Sprint(rng.IntN(5))
-				create(dir, name, dfs.TypeFile|0o644)
-				b.do(&Unlink{Parent: dir, Name: name})
-			}
-			if mode == 0o700 || i%2 == 0 {
-				b.do(&Rmdir{Parent: dfs.RootIno, Name: fmt.Sprint(i)})
-			} else {
-				create(dir, "2", dfs.TypeFile|0o644)
-			}
-		}
-		b.now++
-	}
-	pauses := 0
-	list := func(q keys.Query) (all []string) {
-		for {
-			k, err := keys.Open(b.view(), &keys.Scope{Path: "/", Cred: dfs.Cred{UID: 7, GID: 7}})
-			p, listErr := k.ListVersions(q)
-			if err = cmp.Or(err, listErr); err != nil {
-				t.Fatal(err)
-			}
-			for _, x := range p.Keys {
-				all = append(all, fmt.Sprint(x.Key, " ", x.Ino, x.Old))
-			}
-			if q.Passed = p.Passed; p.Passed != "" {
-				pauses++
-			} else if p.Next == "" {
-				return all
-			}
-			if p.Next != "" {
-				q.After, q.AfterVersion = p.Next, p.NextVersion
-			}
-		}
-	}
-	for _, delimiter := range []string{"", "/"} {
-		want := list(keys.Query{Delimiter: delimiter, Limit: 1000})
-		for i := range 25 {
-			q := keys.Query{Delimiter: delimiter, Limit: 1 + i/5, HiddenMax: 1 + i%5}
-			if got := list(q); !slices.Equal(got, want) || len(want) == 0 || pauses == 0 {
-				t.Fatalf("%+v, %d pauses:\n%q, want\n%q", q, pauses, got, want)
-			}
-		}
-	}
 }

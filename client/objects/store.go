@@ -225,7 +225,6 @@ type Query struct {
 	Stored                   bool // with the layouts of the bytes
 	Versions                 bool
 	AfterVersion             object.VersionID
-	Bookmark                 *string // see metapb.ListKeysRequest
 }
 
 // List returns a page of keys.
@@ -233,7 +232,7 @@ func (b Bucket) List(ctx context.Context, q Query) (reply *metapb.ListKeysReply,
 	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
 		reply, err = c.ListKeys(ctx, &metapb.ListKeysRequest{
 			Session: session, Scope: b.scope, Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), After: []byte(q.After), Limit: uint32(q.Limit),
-			Ages: q.Ages, Stored: q.Stored, Versions: q.Versions, AfterVersion: uint64(q.AfterVersion), Bookmark: q.Bookmark,
+			Ages: q.Ages, Stored: q.Stored, Versions: q.Versions, AfterVersion: uint64(q.AfterVersion),
 		})
 		return err
 	})

@@ -21,9 +21,6 @@ type Query struct {
 
 	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After, or see object.FromBit
 	MayRepeat    bool             // if that version is gone, its key begins again. Else the listing fails with object.Unmet
-
-	HiddenMax int    // for ListVersions: the page may end after so many rows that the user cannot see; 0: it never does
-	Passed    string // that of the last page. It only saves work
 }
 
 // Listed is an object, or a common prefix.
@@ -48,7 +45,6 @@ type Page struct {
 	Keys        []Listed
 	Next        string // the next page begins after this; empty: there is none
 	NextVersion object.VersionID
-	Passed      string  // see HiddenMax: the position of the last of those, which the user must not learn. Next is empty if Keys is
 	Unordered   dfs.Ino // this folder needs an order index first, and the page is void
 }
 

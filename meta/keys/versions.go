@@ -101,7 +101,6 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 	k.listsVersions = true
 	l := &versionLister{lister: lister{Bucket: k, q: q, page: Page{NextVersion: object.FromBit}}}
 	err := l.resume()
-	l.from = max(l.from, q.Passed)
 	wider := l.q
 	wider.Limit++
 	current, listErr := k.List(wider)
@@ -118,13 +117,11 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 		switch {
 		case err != nil:
 			return l.page, err
-		case len(files) > 0 && (x == nil || files[0].Key < x.Key || files[0].Key == x.Key && !l.tired):
+		case len(files) > 0 && (x == nil || files[0].Key <= x.Key):
 			x, files = &files[0], files[1:]
 		case x == nil || current.Next != "" && x.Key > current.Next:
 			l.page.Next = current.Next
 			return l.page, nil
-		case l.tired:
-			return l.pause(), nil
 		default:
 			x.Old, l.rows = x.Key == l.last || x.Key == l.hidden, l.rows[1:]
 			if n := len(l.page.Keys); n > 0 && x.Key == l.last {
@@ -140,15 +137,6 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 		l.page.NextVersion |= next.Version
 	}
 	return l.page, nil
-}
-
-// pause ends the page before a hidden row, whose key it has not begun.
-func (l *versionLister) pause() Page {
-	o := l.rows[0]
-	if l.page.Passed = versions.Position(o.Key, o.Number+1); len(l.page.Keys) > 0 {
-		l.page.Next = l.last
-	}
-	return l.page
 }
 
 // timeOf returns the mtime of a version if that fits between its neighbours, else about when it came. A mount can set any mtime,
@@ -176,7 +164,6 @@ type versionLister struct {
 	lister
 	rows   []*row.OldVersion
 	ended  bool
-	tired  bool          // peek has stopped at a hidden row: see Query.HiddenMax
 	last   string        // the key that was listed last
 	hidden string        // that of the last row which the user may not see
 	folder string        // of the last row
@@ -241,17 +228,10 @@ func (l *versionLister) peek() (_ *Listed, err error) {
 				return nil, err
 			}
 		}
-		hidden := l.at == nil || !l.at.Admits(o, &l.viewer, 0) || l.ByACL && l.at.LostGate(o)
-		if hidden {
-			l.looked++
-		}
-		l.tired = hidden && l.q.HiddenMax > 0 && l.looked > l.q.HiddenMax && o.Key != l.last
 		switch common := l.common(o.Key); {
-		case l.tired:
-			return &Listed{Key: o.Key}, nil
 		case l.at == nil:
 			l.jump(l.folder + "\xff")
-		case hidden:
+		case !l.at.Admits(o, &l.viewer, 0) || l.ByACL && l.at.LostGate(o):
 			l.hidden, l.rows = o.Key, l.rows[1:]
 		case common != "":
 			return &Listed{Key: common}, nil

@@ -140,9 +140,6 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	if req.Versions {
 		lister, q.AfterVersion, q.MayRepeat = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion), req.Ages
 	}
-	if req.Bookmark != nil {
-		q.HiddenMax, q.Passed = hiddenMax(), l.places.open(*req.Bookmark, q)
-	}
 	var page keys.Page
 	out := &metapb.ListKeysReply{}
 	lost, err := l.settled(ctx, scope, func() (k *keys.Bucket, err error) {
@@ -173,9 +170,6 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 		}
 	}
 	out.Next, out.NextVersion = page.Next, uint64(page.NextVersion)
-	if q.After = cmp.Or(page.Next, q.After); page.Passed != "" {
-		out.Bookmark = l.places.seal(page.Passed, q)
-	}
 	if req.Stored && scope.Snapshot == "" {
 		err = l.noteStored(ctx, out.Keys, req.Ages)
 	}

@@ -47,7 +47,6 @@ type Leader struct {
 	cfg      Config
 	roots    roots
 	sorted   keys.Sorted
-	places   bookmarks
 	marking  singleflight.Group // by the folder of a bucket
 	moves    wait.Kick          // a request has met a folder that has moved
 	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch
@@ -56,7 +55,7 @@ type Leader struct {
 
 // Lead returns the Leader of a term.
 func Lead(t *duty.Term, cfg Config) *Leader {
-	l := &Leader{term: t, group: t.Group(), cfg: cfg, places: newBookmarks(), moves: wait.NewKick()}
+	l := &Leader{term: t, group: t.Group(), cfg: cfg, moves: wait.NewKick()}
 	t.Go(l.followLoop)
 	return l
 }

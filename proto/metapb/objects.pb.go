@@ -1175,7 +1175,6 @@ type ListKeysRequest struct {
 	AfterVersion  uint64                 `protobuf:"varint,8,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // the page begins with the older versions of the key "after"
 	Ages          bool                   `protobuf:"varint,9,opt,name=ages,proto3" json:"ages,omitempty"`                                     // with ListedKey.since and change
 	Stored        bool                   `protobuf:"varint,10,opt,name=stored,proto3" json:"stored,omitempty"`                                // with ListedKey.stored
-	Bookmark      *string                `protobuf:"bytes,11,opt,name=bookmark,proto3,oneof" json:"bookmark,omitempty"`                       // of the last page of versions. If it is set, even empty, the reply may have one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1280,13 +1279,6 @@ func (x *ListKeysRequest) GetStored() bool {
 	return false
 }
 
-func (x *ListKeysRequest) GetBookmark() string {
-	if x != nil && x.Bookmark != nil {
-		return *x.Bookmark
-	}
-	return ""
-}
-
 type ListKeysReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
@@ -1294,7 +1286,6 @@ type ListKeysReply struct {
 	Next          string                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"` // the next page begins after this; empty: there is none
 	Bucket        uint64                 `protobuf:"varint,4,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	NextVersion   uint64                 `protobuf:"varint,5,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"`
-	Bookmark      string                 `protobuf:"bytes,6,opt,name=bookmark,proto3" json:"bookmark,omitempty"` // the page ends among hidden versions. Without "next", the next one begins where this one did
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1362,13 +1353,6 @@ func (x *ListKeysReply) GetNextVersion() uint64 {
 		return x.NextVersion
 	}
 	return 0
-}
-
-func (x *ListKeysReply) GetBookmark() string {
-	if x != nil {
-		return x.Bookmark
-	}
-	return ""
 }
 
 type ListedKey struct {
@@ -2668,7 +2652,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\x04R\awritten\x12\x10\n" +
 	"\x03off\x18\x04 \x01(\x04R\x03off\x12\x10\n" +
-	"\x03len\x18\x05 \x01(\x04R\x03len\"\xd2\x02\n" +
+	"\x03len\x18\x05 \x01(\x04R\x03len\"\xa4\x02\n" +
 	"\x0fListKeysRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12(\n" +
 	"\x05scope\x18\x02 \x01(\v2\x12.dfs.meta.v1.ScopeR\x05scope\x12\x16\n" +
@@ -2680,16 +2664,13 @@ const file_objects_proto_rawDesc = "" +
 	"\rafter_version\x18\b \x01(\x04R\fafterVersion\x12\x12\n" +
 	"\x04ages\x18\t \x01(\bR\x04ages\x12\x16\n" +
 	"\x06stored\x18\n" +
-	" \x01(\bR\x06stored\x12\x1f\n" +
-	"\bbookmark\x18\v \x01(\tH\x00R\bbookmark\x88\x01\x01B\v\n" +
-	"\t_bookmark\"\xbc\x01\n" +
+	" \x01(\bR\x06stored\"\xa0\x01\n" +
 	"\rListKeysReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12*\n" +
 	"\x04keys\x18\x02 \x03(\v2\x16.dfs.meta.v1.ListedKeyR\x04keys\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\tR\x04next\x12\x16\n" +
 	"\x06bucket\x18\x04 \x01(\x04R\x06bucket\x12!\n" +
-	"\fnext_version\x18\x05 \x01(\x04R\vnextVersion\x12\x1a\n" +
-	"\bbookmark\x18\x06 \x01(\tR\bbookmark\"\xa7\x02\n" +
+	"\fnext_version\x18\x05 \x01(\x04R\vnextVersion\"\xa7\x02\n" +
 	"\tListedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
@@ -2968,7 +2949,6 @@ func file_objects_proto_init() {
 	file_meta_proto_init()
 	file_objects_proto_msgTypes[3].OneofWrappers = []any{}
 	file_objects_proto_msgTypes[4].OneofWrappers = []any{}
-	file_objects_proto_msgTypes[12].OneofWrappers = []any{}
 	file_objects_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

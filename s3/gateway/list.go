@@ -23,9 +23,6 @@ const nullVersion = "null"
 // fromMarker stands for object.FromBit in a version-id-marker.
 const fromMarker = "next"
 
-// beforeBookmark separates the leader's bookmark from the rest of such a marker.
-const beforeBookmark = "."
-
 // listing is a page on its way into a document.
 type listing struct {
 	*document
@@ -65,7 +62,7 @@ func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	}
 	l.text("Name", r.bucketName)
 	l.number("MaxKeys", int64(q.Limit))
-	l.text("IsTruncated", strconv.FormatBool(l.page.Next+l.page.Bookmark != ""))
+	l.text("IsTruncated", strconv.FormatBool(l.page.Next != ""))
 	return l, nil
 }
 
@@ -147,8 +144,7 @@ func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (non
 
 func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsInput) (none s3response.ListVersionsResult, _ error) {
 	r := requestOf(ctx)
-	marker, bookmark, _ := strings.Cut(strings.ToValidUTF8(*in.VersionIdMarker, "?"), beforeBookmark)
-	id, from := strings.CutPrefix(marker, fromMarker)
+	id, from := strings.CutPrefix(*in.VersionIdMarker, fromMarker)
 	after, err := parseVersion(id)
 	if from {
 		after |= object.FromBit
@@ -156,22 +152,17 @@ func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsI
 	if err != nil || after != 0 && *in.KeyMarker == "" {
 		return none, cmp.Or(err, invalid("A version-id-marker needs a key-marker."))
 	}
-	l, err := r.list("ListVersionsResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Versions: true, AfterVersion: after, Bookmark: &bookmark, Limit: int(*in.MaxKeys)})
+	l, err := r.list("ListVersionsResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Versions: true, AfterVersion: after, Limit: int(*in.MaxKeys)})
 	if err != nil {
 		return none, err
 	}
 	l.key("KeyMarker", *in.KeyMarker)
 	if l.text("VersionIdMarker", *in.VersionIdMarker); l.page.Next != "" {
-		marker = nullVersion
+		l.key("NextKeyMarker", l.page.Next)
+		marker := nullVersion
 		if next := object.VersionID(l.page.NextVersion); next != 0 {
 			marker = fromMarker + (next &^ object.FromBit).String()
 		}
-	}
-	if l.page.Bookmark != "" {
-		marker += beforeBookmark + l.page.Bookmark
-	}
-	if l.page.Next+l.page.Bookmark != "" {
-		l.key("NextKeyMarker", cmp.Or(l.page.Next, *in.KeyMarker))
 		l.text("NextVersionIdMarker", marker)
 	}
 	r.document = l.finish("Version", true)

@@ -16,7 +16,6 @@ import (
 
 	"dfs"
 	"dfs/meta"
-	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -257,38 +256,4 @@ func TestHiddenVersionIsNotReportedAsDeleted(t *testing.T) {
 	refused(t, remove(ann, version), "AccessDenied")
 	refused(t, remove(ann, "own"), "private folders")
 	must(t, remove(s.root, version), remove(ann, version))
-}
-
-func TestPagesEndAmongHiddenVersions(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, Config{})
-	eve := s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".")
-	must(t, s.tree.Chmod("box", 0o777), s.tree.Mkdir("box/p", 0o700))
-	for i := range object.PageMax + 1 {
-		must(t, s.tree.WriteFile(fmt.Sprint("box/p/secret", i), nil, 0o644))
-	}
-	must(t, s.root.Put("box?versioning", versioningOf("Enabled")))
-	for i := range object.PageMax + 1 {
-		must(t, s.tree.Remove(fmt.Sprint("box/p/secret", i)))
-	}
-	must(t, s.tree.Remove("box/p"))
-	must(t, eve.Put("box/a", nil), eve.Put("box/p/t", nil), eve.Put("box/z", nil), remove(eve, "box/z"))
-	for prefix, want := range map[string]string{"": "[a p/t z]", "p": "[p/t]"} {
-		var got []string
-		n := 0
-		for pages := s3.NewListObjectVersionsPaginator(sdk(eve), &s3.ListObjectVersionsInput{Bucket: box, Prefix: &prefix}); pages.HasMorePages(); n++ {
-			page, err := pages.NextPage(t.Context())
-			must(t, err)
-			if page.NextKeyMarker != nil && strings.Contains(*page.NextKeyMarker+*page.NextVersionIdMarker, "secret") {
-				t.Errorf("the next page begins at %s", *page.NextKeyMarker)
-			}
-			for _, v := range page.Versions {
-				got = append(got, *v.Key)
-			}
-		}
-		if fmt.Sprint(got) != want || n < 2 {
-			t.Errorf("%d pages of %q have %v", n, prefix, got)
-		}
-	}
-	shows(t, eve, "box?versions&prefix=a&version-id-marker=.ofAnotherLeader", "Key", "a")
 }
