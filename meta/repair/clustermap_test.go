@@ -156,3 +156,18 @@ func TestServerThatHasJustGotDataIsNotRemoved(t *testing.T) {
 		t.Error("a server was removed that had the only copy of something")
 	}
 }
+
+func TestRebalanceDoesNotRestWhileItTakesReturnedServersForAbsent(t *testing.T) {
+	s := newStored(t)
+	kp, m := s.begun(), s.theMap()
+	kp.repairs.mu.Lock()
+	kp.repairs.away = map[dfs.NodeID]time.Time{}
+	for _, x := range m.Servers {
+		kp.repairs.away[x.ID] = time.Time{}
+	}
+	kp.repairs.mu.Unlock()
+	var quiet dfs.Epoch
+	if err := kp.rebalanceOnce(&quiet); err != nil || quiet == m.Epoch {
+		t.Errorf("no group would move back until the next map: %v", err)
+	}
+}

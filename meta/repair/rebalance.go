@@ -273,7 +273,7 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	if !repairing && active < movesAtOnce(m.Buckets) {
 		fresh, empty := wantedMoves(&kp.placed, m, filled, late)
 		if len(fresh) == 0 && active == 0 {
-			if empty == 0 && !due { // a new level changes no epoch
+			if empty == 0 && !due && len(late) == 0 { // a new level changes no epoch, and late may still name servers that are back
 				*quiet = m.Epoch
 			}
 			return nil

@@ -327,7 +327,8 @@ func TestServerThatIsAwayForLongIsReplaced(t *testing.T) {
 		for _, s := range c.chunks {
 			for _, id := range s.server.Store().Chunks() {
 				if copies[id]++; copies[id] > id.Layout().Width() {
-					return fmt.Errorf("chunk %v has a surplus copy", id)
+					st, _ := c.Status() // for the message
+					return fmt.Errorf("chunk %v has a surplus copy: %v, %v, %v", id, st.GetRepair(), st.GetGroups(), st.GetReasons())
 				}
 			}
 		}
