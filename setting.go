@@ -71,6 +71,7 @@ var Settings = []Setting{
 	{"any-storage-class", SettingSwitch, "on", 0, 0, "whether S3 stores an object of any storage class as STANDARD; off: it refuses other classes"},
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
 	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},
+	{"bypass-lost-locks", SettingSwitch, "off", 0, 0, "whether COMPLIANCE counts as GOVERNANCE for S3 versions with lost data, so that they can be deleted"},
 	{"defrag-rate", SettingBytes, "16MiB", 0, 1 << 40, "bytes a second at which the leader rewrites scattered ranges of files; 0: never"},
 	{"format-level", SettingNumber, "5", 5, format.Level, "the format level of the metadata; it never falls, and masters that do not know it cannot run any more"},
 	{"keep-dead-until", SettingTime, "", 0, 0, "until then removed, overwritten and moved bytes stay, unless space is short (set by dfs meta backup --keep)"},

@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/keys"
+	"dfs/meta/query"
 	"dfs/meta/row"
 	"dfs/meta/versions"
 	"dfs/object"
@@ -29,10 +30,25 @@ func (b *batch) pick(k *keys.Bucket, w *keys.Way, c *metapb.ObjectChange) (pick 
 	if p.Next != nil {
 		next = p.Next.Ino
 	}
-	if p.In != nil && b.unguarded && b.hasLapsed(&p.In.S3.Versions) {
+	if p.In != nil && b.unguarded && (b.hasLapsed(&p.In.S3.Versions) || c.Bypass && !c.SetsRetention && b.isGivenUp(k.V, p.In)) {
 		pick.Lapsed = p.In.S3.Versions.Lock.Until
 	}
 	return pick, next, err
+}
+
+// isGivenUp reports whether an admin lets a version with lost data go. Else its lock would stop drains and restarts for years.
+func (l *Leader) isGivenUp(v meta.View, in *row.Inode) bool {
+	gone := l.term.Gone()
+	if gone == nil {
+		return false
+	}
+	m, err := l.group.MapOf(v)
+	mayReturn := func(s dfs.Server) bool { return s.State == dfs.ServerDown }
+	if err != nil || m.Setting("bypass-lost-locks", 0) == 0 || slices.ContainsFunc(m.Servers, mayReturn) {
+		return false
+	}
+	lost, err := query.HasGone(v, &in.Attr, gone)
+	return lost && err == nil
 }
 
 // hasLapsed reports whether a retention is over. Its whole length must have passed, so no jump of the clocks shortens it.

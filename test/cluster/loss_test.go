@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
-
-	"google.golang.org/protobuf/proto"
 )
 
 // lostFiles returns what 'dfs check --lost' lists.
@@ -243,5 +243,37 @@ func TestSwappedDisksNameTheirServers(t *testing.T) {
 		if !c.hasLogged("this folder belongs to chunk-1") || !c.hasLogged("this folder belongs to chunk-2") || c.hasLogged("dfs servers remove") {
 			t.Errorf("the log has:\n%s", &c.said)
 		}
+	})
+}
+
+func TestOnlyAnAdminGivesUpALostLockedVersion(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Status: uint32(object.Enabled)}))
+		c.ok(g.SetVersioning(t.Context(), &metapb.Versioning{Locks: true, Mode: uint32(object.Compliance), Days: 1}))
+		remove := func(key string, bypass bool) error {
+			page, err := g.List(t.Context(), objects.Query{Prefix: key, Limit: 1, Versions: true})
+			c.ok(err)
+			return g.Remove(t.Context(), objects.Removal{Key: key, Version: object.VersionID(page.Keys[0].Version), Bypass: bypass})[0]
+		}
+		c.ok(g.put("lost", "x"))
+		old := []string{"chunk-1", "chunk-2", "chunk-3"}
+		c.setSetting("bypass-lost-locks", "on")
+		c.lose(old...)
+		g.refuses(remove("lost", true), object.Locked) // its servers may return
+		for _, name := range old {
+			c.AddChunkServer()
+			c.ok(c.change(&adminpb.SetServerRequest{Name: name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
+		}
+		time.Sleep(time.Minute)
+		c.ok(g.put("sound", "x"))
+		g.refuses(remove("sound", true), object.Locked)
+		g.refuses(remove("lost", false), object.Locked)
+		c.setSetting("bypass-lost-locks", "off")
+		g.refuses(remove("lost", true), object.Locked)
+		c.setSetting("bypass-lost-locks", "on")
+		c.ok(remove("lost", true))
+		c.WaitHealthy()
 	})
 }
