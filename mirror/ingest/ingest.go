@@ -96,7 +96,7 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 	if err == nil {
 		err = j.refuseOverlap(ctx)
 	}
-	if err != nil {
+	if err != nil || j.asks() {
 		return err
 	}
 	return j.run(ctx, from)
@@ -118,11 +118,16 @@ func (j *job) location() store.Location {
 	return store.Location{URL: string(j.Source), Endpoint: a.Endpoint, Region: a.Region, AccessKey: a.AccessKey, SecretKey: a.SecretKey, CACert: a.CACert}
 }
 
-func (j *job) run(ctx context.Context, from origin) (err error) {
-	if !j.Confirmed && j.targetHasFiles() {
-		j.tell(transfer.Event{Asks: true})
-		return nil
+// asks reports whether the job must end here without any change. If the user confirms, it runs again.
+func (j *job) asks() bool {
+	if j.Confirmed || !j.targetHasFiles() {
+		return false
 	}
+	j.tell(transfer.Event{Asks: true})
+	return true
+}
+
+func (j *job) run(ctx context.Context, from origin) (err error) {
 	defer func() {
 		if errors.Is(err, dfs.EROFS) {
 			err = fmt.Errorf("%w: the certificate is read-only, or the target overlaps a mirror or a demoted source: see 'dfs mirror list'", err)

@@ -38,7 +38,10 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	if len(j.missing) == 0 && (j.Confirmed || !j.targetHasFiles()) && !j.NewReaders {
+	if j.asks() {
+		return Restored{}, nil
+	}
+	if len(j.missing) == 0 && !j.NewReaders {
 		if err := b.refuseNewReaders(ctx, grants); err != nil {
 			return Restored{}, err
 		}
@@ -64,9 +67,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 		return Restored{}, nil
 	}
 	if !j.policies {
-		if j.Confirmed {
-			j.note("the target was not empty, so no storage policy, quota, schedule or bucket is restored: --settings does that")
-		}
+		j.note("the target was not empty, so no storage policy, quota, schedule or bucket is restored: --settings does that")
 		return Restored{}, nil
 	}
 	if resumed := hadFiles && !j.Settings; resumed && !j.NewReaders && (j.mixed || j.unsure.Load()) { // people have used the target meanwhile

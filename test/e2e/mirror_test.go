@@ -98,6 +98,7 @@ END
 		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
 		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
+		`+failsWith("dfs backup restore $V/site restored --password-file pw --settings", "not confirmed")+`
 		dfs quota list | grep "restored.*7.0 GiB"
 		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
 		cp -a $V/site $V/linked; mv $V/linked/data own/packs; ln -s $PWD/own/packs $V/linked/data

@@ -42,6 +42,9 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	r := newReport(cmd, o, target)
 	if err = o.start(ctx, program, r.show); err == nil && r.asks {
 		plan := "files that differ are replaced"
+		if o.job.Settings {
+			plan += ", as are quotas, rules of history and buckets"
+		}
 		if o.job.Delete {
 			plan += ", and all that the source lacks is removed"
 		}
