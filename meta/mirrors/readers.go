@@ -64,6 +64,11 @@ func (l *Leader) grants(ctx context.Context, req *mirrorpb.GrantsRequest) (out *
 			p, err := paths(folder)
 			counts := len(p) > 1
 			if counts && isArea {
+				if is, _, err := v.Area(folder); err != nil {
+					return err
+				} else if is {
+					out.Subvolume = []byte(p)
+				}
 				counts, err = certs.NeedBorder(v, folder)
 			}
 			if counts {

@@ -112,7 +112,10 @@ func TestFailbackKeepsASubvolumeThatIsInTheWayOfAMove(t *testing.T) {
 		one, other := dfs.Ino(target.mkdir("t")), dfs.Ino(target.mkdir("u"))
 		check(target.fs.Rename(ctx, root, one, "1", other, "2", dfs.RenameExchange))
 		check(target.fs.Rename(ctx, root, top, "t", top, "u", dfs.RenameExchange))
-		source.has(source.now(source.follow(target, true, 0)).Snapshot, target.tree(0))
+		back := source.follow(target, true, 0)
+		source.fails(back, "the history of subvolumes") // each would go to the other tenant
+		source.order(back, mirrorpb.ControlRequest_ACCEPT)
+		source.has(source.now(back).Snapshot, target.tree(0))
 		for name, folder := range folders {
 			if source.mkdir(name) != folder {
 				t.Errorf("%s is another folder", name)

@@ -173,7 +173,7 @@ func (w *worker) reopens(ctx context.Context, earlier, later uint64) (string, er
 // mayUndo asks before a rejoin gives a path back to an earlier tenant, or a folder to earlier readers.
 func (w *worker) mayUndo(ctx context.Context, r *round, earlier, later uint64) error {
 	opens, err := w.reopens(ctx, earlier, later)
-	if err = cmp.Or(err, w.spareTenants(ctx, r)); opens == "" {
+	if err = cmp.Or(err, w.spareTenants(ctx, r, false)); opens == "" {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%s; and %w", opens, err)

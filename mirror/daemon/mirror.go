@@ -87,7 +87,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 			return nil
 		}
 		if !d.Based() {
-			if err := w.spareTenants(ctx, r); err != nil {
+			if err := w.spareTenants(ctx, r, true); err != nil {
 				return err
 			}
 		}
@@ -140,13 +140,21 @@ func (w *worker) stayed(ctx context.Context, r *round) (func(uint64, string) boo
 	return since.Stayed(ctx)
 }
 
-// spareTenants stops a round without a base if somebody is limited to a folder in the mirror. That name may be another tenant's by now.
-func (w *worker) spareTenants(ctx context.Context, r *round) error {
+// spareTenants stops a round that may give a path to another tenant, if somebody is limited to a folder in the mirror. A round that
+// goes by names also leaves each subvolume at its path, since its snapshots would end with it. So a later tenant would get those.
+func (w *worker) spareTenants(ctx context.Context, r *round, byNames bool) error {
 	grants, err := call(ctx, w.home, mirrorpb.MirrorsClient.Grants, &mirrorpb.GrantsRequest{Top: w.copy.Folder})
-	if len(grants.GetExample()) == 0 {
+	var risks []string
+	if len(grants.GetExample()) > 0 {
+		risks = append(risks, fmt.Sprintf("the mounts, S3 keys and buckets of %d folders here, such as %.80q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list'", len(grants.Folders)+len(grants.Vacant), grants.Example))
+	}
+	if byNames && len(grants.GetSubvolume()) > 0 {
+		risks = append(risks, fmt.Sprintf("the history of subvolumes such as %.80q would go to whoever has their path now: for a new tenant, remove their own snapshots, schedule and tokens, and run 'dfs quota remove'", grants.Subvolume))
+	}
+	if len(risks) == 0 {
 		return err
 	}
-	return r.ask(mirrorpb.State_TENANTS, "this round cannot follow moves, so the mounts, S3 keys and buckets of %d folders here, such as %.200q, would get whatever has their path at the source: check 'dfs auth list' and 'dfs s3 key list', and run 'dfs mirror accept'", len(grants.Folders)+len(grants.Vacant), grants.Example)
+	return r.ask(mirrorpb.State_TENANTS, "this round cannot follow moves, so %s; then run 'dfs mirror accept'", strings.Join(risks, "; and "))
 }
 
 // recount finds what a round has replaced that took several tries. The last try has seen only a part, and has replaced bytes of the others.

@@ -2401,6 +2401,7 @@ type GrantsReply struct {
 	Example       []byte                 `protobuf:"bytes,2,opt,name=example,proto3" json:"example,omitempty"`         // the path of one, below the top
 	Vacant        [][]byte               `protobuf:"bytes,3,rep,name=vacant,proto3" json:"vacant,omitempty"`           // paths of keys and buckets whose folder is gone. The next one there takes over
 	Newer         []uint64               `protobuf:"varint,4,rep,packed,name=newer,proto3" json:"newer,omitempty"`     // in order: the folders that were first shared since that time. The top stands for those above it too
+	Subvolume     []byte                 `protobuf:"bytes,5,opt,name=subvolume,proto3" json:"subvolume,omitempty"`     // the path of one below the top, with or without a grant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2459,6 +2460,13 @@ func (x *GrantsReply) GetVacant() [][]byte {
 func (x *GrantsReply) GetNewer() []uint64 {
 	if x != nil {
 		return x.Newer
+	}
+	return nil
+}
+
+func (x *GrantsReply) GetSubvolume() []byte {
+	if x != nil {
+		return x.Subvolume
 	}
 	return nil
 }
@@ -3999,12 +4007,13 @@ const file_mirror_proto_rawDesc = "" +
 	"\rGrantsRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x1f\n" +
 	"\vsince_nanos\x18\x02 \x01(\x03R\n" +
-	"sinceNanos\"o\n" +
+	"sinceNanos\"\x8d\x01\n" +
 	"\vGrantsReply\x12\x18\n" +
 	"\afolders\x18\x01 \x03(\x04R\afolders\x12\x18\n" +
 	"\aexample\x18\x02 \x01(\fR\aexample\x12\x16\n" +
 	"\x06vacant\x18\x03 \x03(\fR\x06vacant\x12\x14\n" +
-	"\x05newer\x18\x04 \x03(\x04R\x05newer\"\xb9\x01\n" +
+	"\x05newer\x18\x04 \x03(\x04R\x05newer\x12\x1c\n" +
+	"\tsubvolume\x18\x05 \x01(\fR\tsubvolume\"\xb9\x01\n" +
 	"\x0eInheritRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x123\n" +
 	"\x05trash\x18\x02 \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12<\n" +
