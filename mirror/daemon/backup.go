@@ -32,10 +32,12 @@ func (w *worker) openRepository(ctx context.Context, accepted bool) error {
 	}
 	unbound := s.Repository == "" || accepted
 	repo, err := restic.Open(ctx, place, string(w.secrets.Password))
-	if errors.Is(err, restic.ErrNoRepository) && unbound {
-		if own, _ := at.FolderIn(ctx, w.fs.ClusterMap().Cluster); own != 0 && !accepted { // a local folder is no bucket
+	if s.Repository == "" && !accepted && (err == nil || errors.Is(err, restic.ErrNoRepository)) {
+		if own, _ := at.FolderIn(ctx, w.fs.ClusterMap().Cluster); own != 0 { // a local folder is no bucket
 			return question{errors.New("the bucket is in this cluster, and may be lost with the folder: choose another one, or run 'dfs backup accept'"), mirrorpb.State_REPOSITORY}
 		}
+	}
+	if errors.Is(err, restic.ErrNoRepository) && unbound {
 		repo, err = restic.Init(ctx, place, string(w.secrets.Password))
 	} else if err == nil && repo.ID() != s.Repository && !unbound {
 		err = restic.ErrReplaced

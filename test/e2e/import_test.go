@@ -52,7 +52,7 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 	backUp := "dfs backup add new s3://box/vault --password-file pw"
 	h.run(0, env+"echo secret >pw; "+failsWith(backUp+" --exclude $PWD/new/home", "a path begins")+
 		failsWith("dfs mirror add 127.0.0.1:1 copy --from /site --exclude /site/db", "a path begins")+
-		failsWith(backUp, "in this cluster")+"test ! -e box/vault; dfs backup accept new; test -e box/vault/config; dfs backup pause new")
+		failsWith(backUp, "in this cluster")+"test ! -e box/vault; dfs backup accept new; test -e box/vault/config; dfs backup remove new --yes; "+failsWith(backUp, "in this cluster"))
 	describe := func(key string) string {
 		var text strings.Builder
 		header, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil)
@@ -102,5 +102,5 @@ func TestRestoreOfABackupByRestic(t *testing.T) {
 		restic --no-cache init; restic --no-cache backup .`,
 		env+restore+"new; cmp $S/sparse new/sparse; test $(stat -c %a new) = 700 -a $(stat -c %b new/sparse) -le 24",
 		env+"install -d -m2770 -o7 old; setfacl -dm u:9:r old; touch old/k; getfacl old >was; "+failsWith(restore+"old", "has its S3 key")+"getfacl old | cmp - was",
-		env+failsWith(restore+"old --only app --exclude /app/db", "begins at the folder of --only"))
+		env+failsWith(restore+"old --only app --exclude /app/db", "a path begins"))
 }

@@ -3,33 +3,37 @@ package command
 import (
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"dfs/internal/cli"
-	"dfs/internal/exclude"
 	"dfs/internal/input"
 )
 
-// An exclude that repeats the path of the copy's top matches nothing. So a secret would be copied, or a file deleted.
-
-// RefuseTopIn fails for such a pattern where the top cannot be looked at. what names the argument with the top.
-func RefuseTopIn(patterns [][]byte, top, what string) error {
-	for _, p := range patterns {
-		if below, is := strings.CutPrefix(string(p), path.Clean("/"+top)+"/"); is && !exclude.Matches(patterns, "/"+below) {
-			return cli.Usagef("cannot exclude %q alone: a path begins at the folder of %s, so write %q", p, what, "/"+below)
+// RefuseFullPaths fails for an exclude that seems to begin above the top of a copy: it leads through a mount of dfs, or through
+// the last name of a top, and no top on this machine has it. It would match nothing, so a secret would be copied, or a file deleted.
+func RefuseFullPaths(excludes []string, tops ...string) error {
+	for _, text := range excludes {
+		has := func(top string) bool {
+			_, err := os.Lstat(top + text)
+			return err == nil && path.Clean(top) != "/" && top != ""
+		}
+		if !path.IsAbs(text) || slices.ContainsFunc(tops, has) {
+			continue
+		}
+		full, below := path.Clean(text), ""
+		if m, err := MountOf(full); err == nil && m.Point != full {
+			below = strings.TrimPrefix(full, m.Point)
+		}
+		for _, top := range tops {
+			abs, _ := input.Path(top) // for a top such as "."
+			if _, rest, is := strings.Cut(full, "/"+path.Base(abs)+"/"); is && top != "" {
+				below = "/" + rest
+			}
+		}
+		if below != "" {
+			return cli.Usagef("cannot exclude %q: a path begins at the top of the copy, as %q would; if you mean it so, write %q", text, below, "."+full)
 		}
 	}
 	return nil
-}
-
-// RefuseFullPaths fails for a pattern that names a file by its path on this machine.
-func RefuseFullPaths(patterns [][]byte, top string) error {
-	exists := func(name string) bool { _, err := os.Lstat(name); return err == nil }
-	top, err := input.Path(top)
-	for _, p := range patterns {
-		if below, is := strings.CutPrefix(string(p), top+"/"); is && err == nil && exists(string(p)) && !exists(top+string(p)) {
-			return cli.Usagef("cannot exclude %q: a path begins at the top of the copy, so write %q", p, "/"+below)
-		}
-	}
-	return err
 }

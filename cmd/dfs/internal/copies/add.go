@@ -71,15 +71,8 @@ func readPlan(f *pflag.FlagSet, p *mirrorpb.Plan) (err error) {
 }
 
 // checkFlags comes before anything is changed, and before a token is used.
-func (g *verbs) checkFlags(cmd *cobra.Command, folder string) error {
-	p := &mirrorpb.Plan{}
-	err := readPlan(cmd.Flags(), p)
-	if from := cmd.Flags().Lookup("from"); from != nil {
-		return cmp.Or(err, command.RefuseTopIn(p.Exclude, from.Value.String(), "--from"), command.RefuseTopIn(p.Exclude, folder, "the mirror"))
-	} else if g.fromRoot {
-		return cmp.Or(err, command.RefuseTopIn(p.Exclude, folder, "--root"))
-	}
-	return cmp.Or(err, command.RefuseFullPaths(p.Exclude, folder))
+func checkFlags(f *pflag.FlagSet, tops ...string) error {
+	return cmp.Or(readPlan(f, &mirrorpb.Plan{}), command.RefuseFullPaths(f.Lookup("exclude").Value.(pflag.SliceValue).GetSlice(), tops...))
 }
 
 // request begins with the present plan of the copy, if there is one.
@@ -136,7 +129,7 @@ with a new backup, and whenever --password-file is given.
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			place, err := repositoryOf(args[1])
-			if err = cmp.Or(err, g.checkFlags(cmd, args[0])); err != nil {
+			if err = cmp.Or(err, checkFlags(cmd.Flags(), args[0])); err != nil {
 				return err
 			}
 			folder, err := g.folder(cmd.Context(), args[0])
@@ -206,7 +199,7 @@ The token comes from 'dfs auth token --role mirror --path FOLDER' at the source.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			source, err := sourceOf(args[0], tokenFile)
-			if err = cmp.Or(err, g.checkFlags(cmd, args[1])); err != nil {
+			if err = cmp.Or(err, checkFlags(cmd.Flags(), args[1], from)); err != nil {
 				return err
 			}
 			folder, err := g.folder(ctx, args[1])

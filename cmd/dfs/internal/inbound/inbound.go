@@ -122,12 +122,7 @@ func (o *options) read(source, target string) error {
 	if o.job.Exclude, err = exclude.Parse(o.exclude); err != nil {
 		return cli.Usagef("%w", err)
 	}
-	x := o.job.Exclude
-	err = cmp.Or(command.RefuseFullPaths(x, source), command.RefuseFullPaths(x, target), command.RefuseTopIn(x, string(o.job.Only), "--only"))
-	if o.fromRoot {
-		err = cmp.Or(err, command.RefuseTopIn(x, target, "--root"))
-	}
-	if err != nil {
+	if err := command.RefuseFullPaths(o.exclude, source, target, string(o.job.Only), string(o.job.Of)); err != nil {
 		return err
 	}
 	if o.manifest == "" {

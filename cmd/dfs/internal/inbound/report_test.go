@@ -28,7 +28,7 @@ func TestExcludeByAFullPathIsRefused(t *testing.T) {
 }
 
 func TestExcludeByAPathFromTheRootIsRefused(t *testing.T) {
-	for pattern, taken := range map[string]bool{"/site/db": false, "/db": true, "/sites/db": true} {
+	for pattern, taken := range map[string]bool{"/site/db": false, "/mnt/other/site/later": false, "./site/db": true, "/site": true, "/db": true, "/sites/db": true} {
 		if err := (&options{Env: &command.Env{}, rate: "none", fromRoot: true, exclude: []string{pattern}}).read("/source", "/site"); taken != (err == nil) {
 			t.Errorf("%s: %v", pattern, err)
 		}
