@@ -29,7 +29,7 @@ type Listed struct {
 	Ino           dfs.Ino // 0: a common prefix
 	Size, Written uint64
 	Mtime         int64
-	Since         int64            // see object.Since
+	Since         int64            // see object.Since; 0: no lifecycle rule applies
 	Follows       int64            // of a version: the second in which the one before it ended; 0: there is none
 	Version       object.VersionID // without Ino: a delete marker
 	Old           bool             // the key has a newer version
@@ -286,7 +286,9 @@ func (k *Bucket) Describe(keys []Listed) error {
 			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, k.timeOf(x, in), in.UID
 			if x.Change = in.Change; !x.Old {
 				x.Since, x.Version = max(object.Since(&in.Attr, digest), x.moved, in.KeyedAt()), k.idOf(in)
-				k.show(x.Key, in)
+				if k.show(x.Key, in); in.IsDir() && in.S3.Digest.ETag == "" { // a mount's drained spool folder must not expire
+					x.Since = 0
+				}
 			}
 			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum
 		}

@@ -87,7 +87,7 @@ func (r *request) putLifecycle() error {
 // tellExpiry names the first rule by which an object will expire.
 func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 	c := r.lifecycleOf(r.bucket.entry)
-	if c == nil || o.Old || r.bucket.snapshot != "" {
+	if c == nil || o.Old || r.bucket.snapshot != "" || o.Attr.IsDir() && o.Digest.ETag == "" {
 		return
 	}
 	if strings.HasSuffix(o.Xattr(tagsXattr), object.StaleTags) { // as in sweep.concerns

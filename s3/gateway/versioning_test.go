@@ -257,3 +257,11 @@ func TestHiddenVersionIsNotReportedAsDeleted(t *testing.T) {
 	refused(t, remove(ann, "own"), "private folders")
 	must(t, remove(s.root, version), remove(ann, version))
 }
+
+func TestRulesLeaveTheEmptyFoldersOfMounts(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.tree.Mkdir("box/spool", 0o755), s.tree.Sync(), s.root.Put("box/marker/", nil))
+	must(t, s.root.Put("box?lifecycle", rulesOf(afterOneDay)), s.sweepLater())
+	shows(t, s.root, "box", "Key", "spool/")
+}
