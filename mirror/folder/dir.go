@@ -54,6 +54,9 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	default:
 		err = w.narrow(ctx, d)
 	}
+	if err == nil {
+		d.rights, err = w.rightsNow(ctx, d)
+	}
 	if err != nil {
 		return err
 	}
@@ -105,7 +108,7 @@ func (w *writer) placeDir(ctx context.Context, d *dir) (err error) {
 	at := d.place
 	if w.DeleteLast && HoldsData(&d.attr) {
 		at, d.draft, d.waits = at.staged(), true, true
-		w.swapLast(d.place, func() error { return w.nameDir(ctx, d) })
+		w.swapLast(ctx, d.place, func() error { return w.nameDir(ctx, d) })
 		if d.attr, err = w.lookup(ctx, at); err != nil || Unfinished(&d.attr) {
 			return err
 		}
@@ -182,6 +185,9 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 	if d.draft && !d.waits { // it has not got its name, and the sweep of its parent takes it
 		return w.calls.Wait()
 	}
+	if err := w.checkName(ctx, d); err != nil {
+		return err
+	}
 	if w.Delete && !d.empty && !d.waits {
 		slices.Sort(d.names)
 		switch kept, err := w.sweep(ctx, d); {
@@ -200,6 +206,11 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 	}
 	if err := w.keepNarrow(d); err != nil {
 		return err
+	}
+	if now, err := w.rightsNow(ctx, d); err != nil {
+		return err
+	} else if now != d.rights {
+		return w.lose(d.place, errors.New("its permissions: somebody has changed those of the target during this run, and they stay"))
 	}
 	if d.area.top == d && d.area.work != nil {
 		if err := w.removeWork(ctx, d.area); err != nil {
@@ -234,7 +245,7 @@ func (w *writer) sweep(ctx context.Context, d *dir) (kept bool, err error) {
 			return nil
 		}
 		a, err := w.lookup(ctx, at) // the listing has the links from before the last removal
-		if err == nil {
+		if err = cmp.Or(err, at.wrap(w.checkPath(ctx, at))); err == nil {
 			err = w.remove(ctx, at, &a)
 		}
 		if errors.Is(err, errKept) {

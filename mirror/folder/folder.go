@@ -103,7 +103,12 @@ func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, 
 		Options: opts, fs: fs, top: top, synced: time.Now(), seed: maphash.MakeSeed(),
 		links: map[linkKey]dfs.Ino{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{},
 	}
-	w.calls.SetLimit(callsMax)
+	if w.calls.SetLimit(callsMax); w.DeleteLast {
+		var err error
+		if w.way, err = wayTo(ctx, fs, top); err != nil {
+			return Stats{}, err
+		}
+	}
 	// The context of a record may end with the source, before the calls in the background do.
 	err := tree.Checked(source)(ctx, func(_ context.Context, r *tree.Record) error { return w.take(ctx, r) })
 	if err == nil && w.records < w.Resume.Records {
@@ -126,7 +131,8 @@ type writer struct {
 	Options
 	fs    *client.FS
 	top   dfs.Ino
-	based bool // the top is InBase
+	way   []step // to the top, for DeleteLast
+	based bool   // the top is InBase
 	stats Stats
 
 	workName string // see base.go
@@ -156,6 +162,7 @@ type dir struct {
 	place
 	record  *tree.Record
 	attr    dfs.Attr // as it was then
+	rights  Rights   // for Staging: as Write has left them then
 	base    dfs.Ino  // the same folder in the snapshot; 0: it is new
 	area    *area
 	narrow  *tree.Inode // its present rights, if those of the record would give its old files new readers

@@ -108,7 +108,7 @@ func (w *writer) nameProtected(ctx context.Context, at place, ino dfs.Ino, flags
 
 func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint32) error {
 	old, err := w.lookup(ctx, at)
-	if err != nil {
+	if err = cmp.Or(err, w.checkPath(ctx, at)); err != nil {
 		return err
 	}
 	a := old
@@ -118,7 +118,7 @@ func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint
 		}
 	}
 	if a.Type() != old.Type() {
-		w.swapLast(at, func() error {
+		w.swapLast(ctx, at, func() error {
 			if err := w.clearFolder(ctx, at); err != nil {
 				return err
 			}
@@ -140,9 +140,12 @@ func HoldsData(a *dfs.Attr) bool { return a.IsFile() || a.IsDir() && a.Size > 0 
 
 // swapLast changes the type of a name when all files are durable. That is before all other removals, so that a failure can
 // stop those. The sweep of the folder then takes the temporary name.
-func (w *writer) swapLast(at place, swap func() error) {
+func (w *writer) swapLast(ctx context.Context, at place, swap func() error) {
 	at.in.waits = true
 	w.swaps = append(w.swaps, func() error {
+		if err := w.checkPath(ctx, at); err != nil {
+			return at.wrap(err)
+		}
 		err := errKept
 		if w.Replaces == nil || w.Replaces(at.path()) {
 			err = swap()

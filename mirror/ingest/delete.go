@@ -57,21 +57,32 @@ func (j *job) mayEmpty(ctx context.Context, from origin, dir string, a *dfs.Attr
 	}
 	return folder.Each(ctx, j.fs, a.Ino, func(e *dfs.Entry) error {
 		at := path.Join(dir, e.Name)
-		if j.exempts(ctx, from, at) || e.Attr.Flags&access.Protections != 0 || settingsStay && hasSettings(&e.Attr) {
+		if j.exempts(ctx, from, at, &e.Attr) || e.Attr.Flags&access.Protections != 0 || settingsStay && hasSettings(&e.Attr) {
 			return fmt.Errorf("a folder has this name in the target, and %q has to stay", at)
 		}
 		return j.mayEmpty(ctx, from, at, &e.Attr, settingsStay)
 	})
 }
 
-func (j *job) exempts(ctx context.Context, from origin, at string) bool {
-	return j.excludes(at) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
+func (j *job) exempts(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
+	return j.excludes(at) || j.excludesObject(ctx, at, a) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
+}
+
+// excludesObject is excludes for the key behind an escaped name.
+func (j *job) excludesObject(ctx context.Context, at string, a *dfs.Attr) bool {
+	dir, name := path.Split(at)
+	if len(j.Exclude) == 0 || !object.IsEscaped(name) {
+		return false
+	}
+	long, _ := j.fs.GetXattr(ctx, root, a.Ino, object.LongXattr) // only a hashed name has it
+	part, ok := object.PartOf(name, a.Type(), string(long))
+	return ok && j.excludes(dir+strings.TrimSuffix(part, "/"))
 }
 
 // keeps decides about a name that only the target has.
 func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
 	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
-	stays := !j.Delete || j.unsure.Load() || j.exempts(ctx, from, at)
+	stays := !j.Delete || j.unsure.Load() || j.exempts(ctx, from, at, a)
 	if !stays && a.Flags&access.Protections != 0 {
 		j.lose(at, fmt.Errorf("not removed: %w", errProtected))
 		stays = true

@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,15 +34,17 @@ type entry struct {
 	tree.Record
 	job   *job
 	in    *entry
-	old   dfs.Attr // what the target had under the name
-	err   error    // why it is left out
-	lacks []error  // what its record lacks
+	old   dfs.Attr  // what the target had under the name
+	err   error     // why it is left out
+	lacks []error   // what its record lacks
+	seen  time.Time // of a local one: after it was described
 
 	// Of a folder.
-	identity  string // no other folder of the source has had it; empty: nothing shows that
-	mounted   bool   // it is a mount point below the top
-	recreated bool   // Delete replaces old as a whole
-	shutsOut  string // somebody who could enter old, or a folder above it, and whom the source keeps out there
+	open      *openFolder // nil unless it is local
+	identity  string      // no other folder of the source has had it; empty: nothing shows that
+	mounted   bool        // it is a mount point below the top
+	recreated bool        // Delete replaces old as a whole
+	shutsOut  string      // somebody who could enter old, or a folder above it, and whom the source keeps out there
 
 	file    file
 	version string // changes with the bytes of the source; empty: nothing shows that

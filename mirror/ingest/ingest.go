@@ -163,7 +163,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Delete: true, DeleteLast: j.Delete, Keep: keep, // each job removes the temporary files of a killed one
 		Replaces: func(at string) bool { return !j.unsure.Load() && !from.spares(ctx, at) },
 		Fills: func(r *tree.Record, a *dfs.Attr) error { // it may be newer than the look of mayReplace
-			if err := j.mayFill(ctx, entryOf(r), a); err != nil {
+			if err := cmp.Or(j.mayFill(ctx, entryOf(r), a), j.mayReopen(ctx, r, a)); err != nil {
 				return fmt.Errorf("%w: %w", folder.ErrSkip, err)
 			}
 			j.noteCopy(entryOf(r), a)
@@ -194,7 +194,7 @@ func (j *job) source(from origin) tree.Source {
 				return nil
 			}
 			if e.err == nil {
-				if e.err = j.mayReplace(ctx, from, e); e.err != nil && e.Kind == tree.Enter {
+				if e.err = cmp.Or(e.checkAbove(), j.mayReplace(ctx, from, e)); e.err != nil && e.Kind == tree.Enter {
 					barred = e
 				}
 			}

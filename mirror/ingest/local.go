@@ -116,6 +116,7 @@ func (l *local) walk(ctx context.Context, dir *localFile, emit func(*entry)) {
 		emit(e)
 		return
 	}
+	e.open = &openFolder{localFile: dir, rights: folder.RightsOf(folder.GateOf(&e.Inode)), ctime: e.Ctime}
 	emit(e)
 	var err error
 	for dir.listing = os.NewFile(uintptr(dir.fd), procPath(dir.fd)); err == nil; err = cmp.Or(err, ctx.Err()) {

@@ -99,6 +99,7 @@ func (f *localFile) describe(ctx context.Context) error {
 		return err
 	}
 	e := f.e
+	defer func() { e.seen = time.Now() }()
 	e.device, e.Inode = unix.Mkdev(st.Dev_major, st.Dev_minor), tree.Inode{
 		ID: st.Ino, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, Links: st.Nlink,
 		Rdev: uint32(unix.Mkdev(st.Rdev_major, st.Rdev_minor)), Mtime: timeOf(st.Mtime), Ctime: timeOf(st.Ctime),

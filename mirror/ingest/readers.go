@@ -73,6 +73,18 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	})
 }
 
+// mayReopen repeats the last of these checks when a restore reaches a folder, which may be hours later.
+func (j *job) mayReopen(ctx context.Context, r *tree.Record, a *dfs.Attr) error {
+	if j.backup == "" || j.NewReaders || folder.Unfinished(a) {
+		return nil
+	}
+	who, err := folder.NewReader(ctx, j.fs, a, &r.Inode)
+	if who != "" {
+		return fmt.Errorf("it was closed to %s during the restore", who)
+	}
+	return err
+}
+
 // isOriginal reports whether an entry is known to be the copy of an inode of the target.
 func (j *job) isOriginal(e *entry, a *dfs.Attr) bool { return j.ownIDs && uint64(a.Ino) == e.ID }
 
