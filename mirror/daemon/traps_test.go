@@ -242,3 +242,19 @@ func TestFullQuotaOfFilesStopsNoMoveAndNoPromotion(t *testing.T) {
 		target.has(0, want)
 	})
 }
+
+func TestHardLinksAreReadOnce(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		const size, names = 100_000, 50
+		target.replan(id, func(p *mirrorpb.Plan) { p.Rate = size })
+		target.now(id)
+		source.write("linked", size)
+		for i := range names {
+			must(source.fs.Link(t.Context(), root, must(source.fs.Stat(t.Context(), "/top/linked")).Ino, dfs.Ino(source.top), fmt.Sprint("link", i)))
+		}
+		began := time.Now()
+		if target.now(id); time.Since(began) > names*time.Second/2 {
+			t.Errorf("at one file a second, the round takes %v", time.Since(began))
+		}
+	})
+}

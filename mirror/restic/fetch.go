@@ -2,6 +2,7 @@ package restic
 
 import (
 	"context"
+	"hash/maphash"
 	"io"
 	"slices"
 	"sort"
@@ -185,4 +186,16 @@ func (c *content) ReadAt(ctx context.Context, p []byte, off int64) error {
 		copy(p[max(piece.at-off, 0):], plain[max(off-piece.at, 0):])
 	}
 	return nil
+}
+
+// Sum is the same for files with the same blobs.
+func (c *content) Sum(seed maphash.Seed) uint64 {
+	var h maphash.Hash
+	h.SetSeed(seed)
+	maphash.WriteComparable(&h, c.err == nil)
+	for _, p := range c.pieces {
+		maphash.WriteComparable(&h, p.at)
+		maphash.WriteComparable(&h, p.blob.id)
+	}
+	return h.Sum64()
 }

@@ -171,7 +171,7 @@ func (d *Delta) Source(fs *client.FS, o Options) tree.Source {
 	fs.ServeOnly(d.Top())
 	return func(ctx context.Context, sink tree.Sink) error {
 		g, ahead := errgroup.WithContext(ctx)
-		b := &builder{Options: o, reader: newReader(fs, d.Top().Slot(), o, g), out: make(chan *tree.Record, recordsAhead)}
+		b := &builder{Options: o, reader: newReader(fs, d.Top().Slot(), o, g), out: make(chan *tree.Record, recordsAhead), names: map[uint64]uint32{}}
 		g.Go(func() error {
 			defer close(b.out)
 			return d.each(ahead, func(c *mirrorpb.Change) error { return b.take(ahead, c) })
@@ -200,6 +200,7 @@ type builder struct {
 	reader *reader
 	out    chan *tree.Record
 	sent   int64
+	names  map[uint64]uint32 // how many have come of the files that have more
 
 	entered []*tree.Record
 	shown   int // of those. The rest may lead to nothing, which depends on where pages end
@@ -261,13 +262,25 @@ func (b *builder) endFile(ctx context.Context) error {
 	}
 	if r.Kind == tree.Put && r.Type() == dfs.TypeFile {
 		c := b.reader.content(r)
-		if r.Content = c; b.sent >= b.Skip {
+		if r.Content = c; b.isFirstName(r) && b.sent >= b.Skip {
 			if err := c.prefetch(ctx, r, b.extents); err != nil {
 				return err
 			}
 		}
 	}
 	return b.send(ctx, r)
+}
+
+// isFirstName reports false for the further hard links of a file, whose bytes no sink reads again.
+func (b *builder) isFirstName(r *tree.Record) bool {
+	if r.Links <= 1 {
+		return true
+	}
+	before := b.names[r.ID]
+	if b.names[r.ID]++; before+1 == r.Links {
+		delete(b.names, r.ID)
+	}
+	return before == 0
 }
 
 func (b *builder) send(ctx context.Context, r *tree.Record) error {

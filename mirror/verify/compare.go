@@ -42,7 +42,7 @@ func Compare(ctx context.Context, fs *client.FS, top dfs.Ino, copied tree.Source
 	fs.ServeOnly(top)
 	c := &comparer{
 		Options: o, fs: fs, top: top, seed: maphash.MakeSeed(), copyOf: map[uint64]uint64{}, originalOf: map[uint64]uint64{},
-		want: make([]byte, blockBytes), have: make([]byte, blockBytes),
+		want: make([]byte, blockBytes), have: make([]byte, blockBytes), compared: map[[2]uint64]bool{},
 	}
 	return copied(ctx, c.take)
 }
@@ -54,8 +54,9 @@ type comparer struct {
 	seed maphash.Seed
 
 	entered            []*folder
-	excluded           int               // depth within a folder that does not count
-	copyOf, originalOf map[uint64]uint64 // files with several names
+	excluded           int                // depth within a folder that does not count
+	copyOf, originalOf map[uint64]uint64  // files with several names
+	compared           map[[2]uint64]bool // see isKnown
 	want, have         []byte
 }
 
@@ -153,8 +154,25 @@ func (c *comparer) differs(ctx context.Context, a dfs.Attr, have *tree.Record) (
 			return "the hard links differ", nil
 		}
 		c.copyOf[want.ID], c.originalOf[have.ID] = have.ID, want.ID
+		if c.isKnown(have) {
+			for _, r := range want.Data {
+				c.Advance(0, uint64(r.End-r.Off))
+			}
+			return "", nil
+		}
 	}
 	return c.bytesDiffer(ctx, want, have)
+}
+
+// isKnown reports whether another name of a file has had the same bytes. In a backup each name has its own list of them.
+func (c *comparer) isKnown(have *tree.Record) bool {
+	key := [2]uint64{have.ID}
+	if listed, is := have.Content.(interface{ Sum(maphash.Seed) uint64 }); is {
+		key[1] = listed.Sum(c.seed)
+	}
+	known := c.compared[key]
+	c.compared[key] = true
+	return known
 }
 
 // bytesDiffer reads where either side has data.
