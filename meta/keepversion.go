@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"dfs"
@@ -183,9 +184,9 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 		copied, err = (&KeyReader{V: tx.v}).Digest(in)
 	}
 	spoils, rowErr := versions.Spoils(tx.t, in, from, tx.c.Time)
-	if err = cmp.Or(err, rowErr); !all && spoils { // nothing else bounds these copies
-		full := tx.mayKeep(in, 0)
-		all, err = full == nil, cmp.Or(err, FailureOf(full))
+	if err = cmp.Or(err, rowErr); !all && spoils {
+		quotas, rowErr := tx.v.QuotasOf(in.Account())
+		all, err = !slices.ContainsFunc(quotas, tx.isDoubled), cmp.Or(err, rowErr)
 	}
 	if all || versions.IsSettled(in) || copied.ETag != "" {
 		err = cmp.Or(err, tx.keepVersion(in))

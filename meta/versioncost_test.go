@@ -9,6 +9,7 @@ import (
 	"dfs"
 	. "dfs/meta"
 	"dfs/meta/keys"
+	"dfs/meta/query"
 	"dfs/meta/versions"
 	"dfs/object"
 )
@@ -105,4 +106,26 @@ func TestFileThatMovesPastTheMarkingKeepsAVersion(t *testing.T) {
 		}
 	}
 	b.check()
+}
+
+func TestOverwritesKeepVersionsUpToTwiceTheQuota(t *testing.T) {
+	b := newBench(t)
+	b.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Entries: []Entrance{{}}})
+	b.own(&PutVersioning{Bucket: dfs.RootIno, Versioning: object.Versioning{Status: object.Enabled}})
+	ino, id := dfs.Ino(b.do(&GrantIDs{Inodes: true}).Inodes.From), QuotaID{Kind: FolderQuota, Number: uint64(dfs.RootIno)}
+	b.do(&Create{Parent: dfs.RootIno, Name: "f", Ino: ino, Mode: dfs.TypeFile | 0o644})
+	b.own(&PutQuota{ID: id, Max: dfs.Use{Files: 2}}) // with the root, it is full
+	count, err := query.CountUse(b.view(), []QuotaID{id}, nil, t.Context().Err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.own(count.Ops[0])
+	for i, kept := range []int{0, 1, 2, 2} {
+		b.now += 3600
+		b.do(&SetAttr{Ino: ino, Size: new(uint64(9 - i))})
+		if list, err := versions.Scan(b.view().Rows, dfs.RootIno, "", "", 9); len(list) != kept {
+			t.Errorf("change %d leaves %d versions, %v", i, len(list), err)
+		}
+	}
 }

@@ -66,3 +66,9 @@ func (tx *tx) mayUnlink(in, dir *row.Inode) error {
 	}
 	return tx.needRoom(in, in.Charge().Use)
 }
+
+// isDoubled bounds the versions of files that have only rested. So one overwrite of all files in a full quota keeps them all.
+func (tx *tx) isDoubled(q *Quota) bool {
+	most := q.Limits(tx.c.Time)
+	return most.Bytes > 0 && q.Used.Bytes/2 >= most.Bytes || most.Files > 0 && q.Used.Files/2 >= most.Files
+}

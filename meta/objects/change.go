@@ -284,7 +284,7 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 			if op.Pick, op.Next, err = b.pick(k, &w, c); errors.Is(err, dfs.ENOENT) {
 				err = k.Missed(&w, op.Pick.Version)
 			} else if err == nil && scope.ByRules {
-				err = b.mayExpire(k, &w, op.Pick.Version)
+				err = b.mayExpire(k, &w)
 			}
 			op.Umask = c.Scope.GetActor().GetUmask()
 		} else if k.Rule() != nil && b.term.Full() {

@@ -7,6 +7,8 @@ import (
 	"dfs/meta"
 	"dfs/meta/keys"
 	"dfs/meta/query"
+	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 	"dfs/proto/metapb"
 )
@@ -31,17 +33,17 @@ func (b *batch) holdRules(ctx context.Context) error {
 	})
 }
 
-// mayExpire keeps the old versions of an object whose data cannot be read. One of them may be its last readable state.
-func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way, id object.VersionID) error {
+// mayExpire keeps all versions of a key whose newest data cannot be read. One of them may be its last readable state.
+func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way) error {
 	gone := b.term.Unreadable()
 	if gone == nil {
 		return nil
 	}
-	newest, _, err := k.Pick(w, 0)
-	if newest.In == nil || newest.ID == id {
+	newest, err := newestData(k, w)
+	if newest == nil {
 		return meta.FailureOf(err)
 	}
-	lost, err := query.HasGone(k.V, &newest.In.Attr, gone)
+	lost, err := query.HasGone(k.V, &newest.Attr, gone)
 	if lost {
 		return object.Unmet
 	}
@@ -52,4 +54,22 @@ func (b *batch) mayExpire(k *keys.Bucket, w *keys.Way, id object.VersionID) erro
 func (l *Leader) awaitExpiry() {
 	l.expiring.Lock()
 	defer l.expiring.Unlock()
+}
+
+// newestData returns the newest version that is no delete marker, or nil.
+func newestData(k *keys.Bucket, w *keys.Way) (in *row.Inode, err error) {
+	if in, err = k.Object(&w.Way); in != nil && in.IsFile() || err != nil {
+		return in, err
+	}
+	key, err := versions.At(k.V.Rows, w.Dir, w.Key)
+	if key == nil {
+		return nil, err
+	}
+	err = versions.Each(k.V.Rows, key.Bucket, key.Text+"\x00", "", func(o *row.OldVersion) (_ bool, err error) {
+		if o.Ino != 0 {
+			in, err = k.V.InodeRow(o.Ino)
+		}
+		return o.Ino == 0, err
+	})
+	return in, err
 }

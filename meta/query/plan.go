@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 	"dfs/object"
 )
 
@@ -361,7 +362,24 @@ func (p *planner) add(d Difference, same bool) error {
 	if p.rules&dfs.RuleQuotas == 0 {
 		return nil
 	}
+	if from != (row.Charge{}) && d.New.IsFile() {
+		if stays, err := p.staysAsVersion(d.New.Ino); err != nil {
+			return err
+		} else if stays {
+			from = row.Charge{}
+		}
+	}
 	return p.growth.Move(p.now, from, to)
+}
+
+// staysAsVersion reports whether a file that loses its name goes on counting for quotas.
+func (p *planner) staysAsVersion(ino dfs.Ino) (bool, error) {
+	in, err := p.now.ExistingInode(ino)
+	if err != nil || !in.S3.Versioned {
+		return false, err
+	}
+	n, err := versions.Copies(p.now.Rows, in)
+	return n > 0, err
 }
 
 // areaAfter returns what stands for the area of a name after the restore. today is that of the nearest folder that exists.

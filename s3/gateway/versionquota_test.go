@@ -104,3 +104,14 @@ func TestPartsGoWithTheCommandThatCompletesThem(t *testing.T) {
 	has(t, s.root, "box/k", []byte("part"))
 	s.check()
 }
+
+func TestRestoreCountsTheVersionsThatItAdds(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box").Ino), 25)
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/k", []byte("0123456789")))
+	snapshot := s.takeSnapshot("s")
+	must(t, s.root.Put("box/k", []byte("9876543210")))
+	refused(t, s.restore("box", snapshot), "Nothing was changed")
+	s.uses("box", "bytes", "20")
+}

@@ -204,6 +204,8 @@ func TestNoCopyOfLostBytesSucceeds(t *testing.T) {
 		g.refuses(expire(), object.Unmet)
 		c.Restart("chunk-4")
 		time.Sleep(time.Minute)
+		c.ok(g.drop("k"))
+		g.refuses(expire(), object.Unmet) // an expiry adds such a marker too
 		c.ok(errors.Join(g.put("k", "newer"), expire()))
 	})
 }
