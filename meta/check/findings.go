@@ -137,10 +137,8 @@ func (c *checking) awaitRepair(ctx context.Context) error {
 				return err
 			}
 		}
-		if len(still) == 0 {
-			return nil
-		}
-		if time.Now().After(over) {
+		mayHeal := func(b broken) bool { l := c.lost[b.chunk]; return l == nil || !l.final }
+		if !slices.ContainsFunc(bad, mayHeal) || time.Now().After(over) {
 			return nil
 		}
 		if !wait.For(ctx, checkAgain) {

@@ -37,6 +37,7 @@ type loss struct {
 	removed  string   // see repair.ResumeAdvice
 
 	readable map[place]bool // the extents that salvage has tried; nil: none
+	final    bool           // some of those have failed with all servers up, so no repair will end
 }
 
 // doubtful reports whether only a read can tell which files are lost.
@@ -163,6 +164,9 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	})
 	for _, id := range slices.Sorted(maps.Keys(files)) {
 		f := &finding{Finding: c.lost[id].finding(id)}
+		if l := c.lost[id]; l != nil {
+			l.final = l.readable != nil && len(l.away) == 0 && f.Kind == "lost"
+		}
 		// Without --lost, the findings of the kinds "damaged" and "unreachable" have named the doubtful files.
 		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost && len(c.lost[id].denied) == 0 {
 			continue

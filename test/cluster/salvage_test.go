@@ -64,7 +64,10 @@ func TestPageThatIsBadInAllCopiesCostsOneFile(t *testing.T) {
 				t.Errorf("the check of %s finds %v", top, found)
 			}
 		}
-		c.check(&adminpb.CheckRequest{Repair: true, WaitNanos: int64(time.Second)})
+		began := time.Now()
+		if c.check(&adminpb.CheckRequest{Repair: true, WaitNanos: int64(10 * time.Minute)}); time.Since(began) >= 10*time.Minute {
+			t.Error("the check has waited for a repair that cannot end")
+		}
 		c.awaitStatus("CHUNKS_UNREADABLE")
 		c.briefly(t, func(u user) { u.unlink(dfs.RootIno, "f1") })
 		delete(files, "/f1")
