@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"dfs"
@@ -186,7 +185,7 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 	spoils, rowErr := versions.Spoils(tx.t, in, from, tx.c.Time)
 	if err = cmp.Or(err, rowErr); !all && spoils {
 		quotas, rowErr := tx.v.QuotasOf(in.Account())
-		all, err = !slices.ContainsFunc(quotas, tx.isDoubled), cmp.Or(err, rowErr)
+		all, err = !AnyDoubled(quotas, tx.c.Time), cmp.Or(err, rowErr)
 	}
 	if all || versions.IsSettled(in) || copied.ETag != "" {
 		err = cmp.Or(err, tx.keepVersion(in))

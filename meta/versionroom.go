@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"slices"
 
 	"dfs"
 	"dfs/meta/row"
@@ -67,8 +68,10 @@ func (tx *tx) mayUnlink(in, dir *row.Inode) error {
 	return tx.needRoom(in, in.Charge().Use)
 }
 
-// isDoubled bounds the versions of files that have only rested. So one overwrite of all files in a full quota keeps them all.
-func (tx *tx) isDoubled(q *Quota) bool {
-	most := q.Limits(tx.c.Time)
-	return most.Bytes > 0 && q.Used.Bytes/2 >= most.Bytes || most.Files > 0 && q.Used.Files/2 >= most.Files
+// AnyDoubled bounds the versions that reads and pauses cause. So one overwrite of all files in a full quota keeps them all.
+func AnyDoubled(quotas []*Quota, now dfs.Time) bool {
+	return slices.ContainsFunc(quotas, func(q *Quota) bool {
+		most := q.Limits(now)
+		return most.Bytes > 0 && q.Used.Bytes/2 >= most.Bytes || most.Files > 0 && q.Used.Files/2 >= most.Files
+	})
 }

@@ -34,21 +34,17 @@ func (l *Leader) settled(ctx context.Context, scope *keys.Scope, read func() (*k
 	}
 }
 
-// settle returns the keys whose files have got other bytes or another key first. It leaves out those whose versions would not fit a quota.
+// settle returns the keys whose files have got other bytes or another key first. It leaves out those that are far beyond a quota.
 func (l *Leader) settle(ctx context.Context, bucket dfs.Ino, files []versions.Shown, numbers map[string]uint64) (lost []string, _ error) {
 	op, seen, now := &meta.PutVersioning{Bucket: bucket}, []versions.Shown{}, l.group.Now()
 	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		for _, in := range files {
 			quotas, failure := v.QuotasOf(in.Account())
-			fits := true
-			for _, q := range quotas {
-				fits = fits && q.Room(now).Covers(in.Charge().Use)
-			}
 			newest, rowErr := (&versions.Key{Rows: v.Rows, Bucket: bucket, Text: in.Key}).Newest(1)
 			if numbers[in.Key] = 0; len(newest) > 0 {
 				numbers[in.Key] = newest[0].Number
 			}
-			if err = cmp.Or(err, failure, rowErr); fits {
+			if err = cmp.Or(err, failure, rowErr); !meta.AnyDoubled(quotas, now) {
 				op.Shown, seen = append(op.Shown, in.Ino), append(seen, in)
 			}
 		}

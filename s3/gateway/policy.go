@@ -62,6 +62,9 @@ func (r *request) keyAllows(b *bucket, w *wish) bool {
 	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
 		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
 	}
+	if r.limits != nil && w.action == "s3:PutObjectTagging" && r.operation.action == "s3:PutObject" && r.ask(r.limits, b, w) == policy.Silent { // likewise
+		w = &wish{action: "s3:PutObject", key: w.key}
+	}
 	if r.limits != nil && b.snapshot != "" && w.key != "" {
 		w = new(*w)
 		w.oldTags = true

@@ -168,3 +168,14 @@ func TestEmptiedFolderGoesOnGuardingItsVersions(t *testing.T) {
 	must(t, s.root.Put("box?versioning", versioningOf("Suspended")), eve.Put("box/open/mine", nil))
 	refused(t, remove(eve, "box/open/k?versionId="+marker), "AccessDenied")
 }
+
+func TestKeyThatMayUploadMayTagItsUpload(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	const allow, deny = `{"Effect": "Allow", "Resource": "*", "Action": "s3:PutObject"}`, `{"Effect": "Deny", "Resource": "*", "Action": "s3:PutObjectTagging"}`
+	puts := s.key(&metapb.AccessKey{Id: "puts", Policy: []byte(`{"Statement": ` + allow + `}`)}, 0, ".")
+	denied := s.key(&metapb.AccessKey{Id: "denied", Policy: []byte(`{"Statement": [` + allow + "," + deny + `]}`)}, 0, ".")
+	must(t, puts.Put("box/k", nil, "X-Amz-Tagging", "a=b"))
+	refused(t, puts.Put("box/k?tagging", []byte("<Tagging><TagSet></TagSet></Tagging>")), "AccessDenied")
+	refused(t, denied.Put("box/k", nil, "X-Amz-Tagging", "a=b"), "AccessDenied")
+}

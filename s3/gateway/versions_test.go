@@ -390,8 +390,11 @@ func TestFilesOfMountsKeepTheirVersions(t *testing.T) {
 	}
 
 	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box").Ino), 10_000)
-	must(t, write("box/large", strings.Repeat("x", 6000)), errOf(s.root.Get("box/large")), s.edit("box/large", "y"))
-	shows(t, s.root, "box?versions&prefix=large", "Size", "6000")
+	must(t, write("box/large", strings.Repeat("x", 6000)))
+	for range 5 { // reads make versions up to twice the quota
+		must(t, errOf(s.root.Get("box/large")), s.edit("box/large", "y"))
+	}
+	shows(t, s.root, "box?versions&prefix=large", "Size", "6000 6000 6000 6000")
 	s.check()
 }
 
