@@ -60,6 +60,8 @@ func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
 	}
 	if errors.Is(err, ErrSkip) {
 		return cmp.Or(w.fs.Unlink(ctx, root, at.in.attr.Ino, part.name), err)
+	} else if errors.Is(err, dfs.EDQUOT) {
+		return w.stageAgain(ctx, at, r, err)
 	} else if err != nil {
 		return err
 	}
@@ -72,6 +74,17 @@ func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
 	w.staged = append(w.staged, File{r, ino})
 	w.afterSync = append(w.afterSync, func() error { return at.wrap(w.giveName(ctx, at, ino, r.Protections)) })
 	return w.finishSoon(ctx, at, ino, &movable, true)
+}
+
+// stageAgain follows a full quota. The files that wait for their names free those that they replace.
+func (w *writer) stageAgain(ctx context.Context, at place, r *tree.Record, full error) error {
+	_ = w.fs.Unlink(ctx, root, at.in.attr.Ino, at.staged().name) // it may have found no room either
+	if len(w.staged) == 0 {
+		return full
+	} else if err := w.sync(ctx, 0); err != nil {
+		return err
+	}
+	return w.stage(ctx, at, r)
 }
 
 // clearFolder removes a folder that has the name of a file, because a rename cannot replace it.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
@@ -23,6 +25,9 @@ type bucket struct {
 	client       *minio.Client
 	name, prefix string
 	noACLs       atomic.Bool // the server has none, or does not show them
+
+	listed  uint64      // the sum of sumOf over the walk
+	changed func() bool // since then; nil until the walk is over
 }
 
 func openBucket(ctx context.Context, j *job) (_ origin, err error) {
@@ -68,7 +73,27 @@ func (b *bucket) spares(_ context.Context, at string) bool {
 		b.lose(at, errors.New("not removed: its key is too long to compare with --exclude"))
 		return true
 	}
-	return b.excludesKey(b.prefix + key)
+	return b.excludesKey(b.prefix+key) || b.changed != nil && b.changed()
+}
+
+func (b *bucket) sumOf(o *minio.ObjectInfo) uint64 {
+	if b.excludesKey(o.Key) {
+		return 0
+	}
+	return maphash.Comparable(b.seed, [2]string{o.Key, o.ETag})
+}
+
+// listsOthers comes before the first deletion. An object may have moved to a key that the walk had passed already.
+func (b *bucket) listsOthers(ctx context.Context) bool {
+	var sum uint64
+	err := b.list(ctx, minio.ListObjectsOptions{}, func(o *minio.ObjectInfo) bool { sum += b.sumOf(o); return true })
+	if err == nil && sum != b.listed {
+		err = errChanged
+	}
+	if err != nil {
+		b.skip(".", err)
+	}
+	return err != nil
 }
 
 func (b *bucket) count(ctx context.Context, add func(int64)) error {
@@ -84,6 +109,7 @@ func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
 	err := b.readAhead(ctx, 4*folder.BlockBytes, b.walk, take)
 	if err == nil {
 		b.nameOldVersions(ctx)
+		b.changed = sync.OnceValue(func() bool { return b.listsOthers(ctx) })
 	}
 	return err
 }
@@ -138,7 +164,7 @@ func (b *bucket) walk(ctx context.Context, emit func(*entry)) (err error) {
 		default:
 			err = w.add(ctx, o)
 		}
-		last = o.Key
+		last, b.listed = o.Key, b.listed+b.sumOf(o)
 		return err == nil && ctx.Err() == nil
 	})
 	for err = errors.Join(err, failed); err == nil && len(w.open) > 0; {
@@ -180,6 +206,9 @@ func (w *keyWalk) stepAside(ctx context.Context, part string) error {
 	}
 	a, err := folder.Lookup(ctx, w.fs, dir.Ino, name)
 	aside := object.Escaped(name)
+	if a.IsFile() {
+		w.touched.Store(a.Ino, true)
+	}
 	if a.IsFile() && object.IsHashed(aside) {
 		err = w.fs.SetXattr(ctx, root, a.Ino, object.LongXattr, []byte(name), 0)
 	}

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"dfs"
 	"dfs/internal/access"
@@ -79,6 +80,18 @@ func (j *job) excludesObject(ctx context.Context, at string, a *dfs.Attr) bool {
 	return ok && j.excludes(dir+strings.TrimSuffix(part, "/"))
 }
 
+func (j *job) noteLinked(a *dfs.Attr) {
+	if !a.IsDir() && a.Nlink > 1 {
+		j.touched.Store(a.Ino, true)
+	}
+}
+
+// isRecent reports whether a name may be new work, or what the job has checked under another one. A ctime far ahead is from a wrong clock.
+func (j *job) isRecent(a *dfs.Attr) bool {
+	_, own := j.touched.Load(a.Ino)
+	return !own && a.Ctime.Time().After(j.entered) && time.Until(a.Ctime.Time()) < time.Minute
+}
+
 // keeps decides about a name that only the target has.
 func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bool {
 	j.going = slices.DeleteFunc(j.going, func(dir string) bool { return !strings.HasPrefix(at, dir+"/") })
@@ -86,12 +99,16 @@ func (j *job) keeps(ctx context.Context, from origin, at string, a *dfs.Attr) bo
 	if !stays && a.Flags&access.Protections != 0 {
 		j.lose(at, fmt.Errorf("not removed: %w", errProtected))
 		stays = true
+	} else if !stays && !j.DryRun && j.isRecent(a) {
+		j.lose(at, errors.New("not removed: somebody has created, changed or renamed it in the target during this run"))
+		stays = true
 	}
 	if stays {
 		j.advance(func(p *transfer.Progress) { p.Removed -= int64(len(j.going)) })
 		j.going, j.mixed = nil, true
 		return true
 	}
+	j.noteLinked(a)
 	j.going = append(j.going, at)
 	j.advance(func(p *transfer.Progress) { p.Removed++ })
 	return false

@@ -67,6 +67,9 @@ type job struct {
 	buffers  buffers
 	mounts   mountTable
 
+	entered time.Time // when it had the target
+	touched sync.Map  // inodes of the target whose ctime the job itself may change, by another of their names
+
 	going   []string // the last name that was counted as removed, and such folders above it
 	aside   []string // see noteAside: the paths without the escape
 	topless bool     // the source says nothing of its top
@@ -132,6 +135,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		if errors.Is(err, dfs.EROFS) {
 			err = fmt.Errorf("%w: the certificate is read-only, or the target overlaps a mirror or a demoted source: see 'dfs mirror list'", err)
 		}
+		if errors.Is(err, dfs.EDQUOT) {
+			err = fmt.Errorf("%w: a file needs room beside its old version, and --delete comes last: raise a quota of 'dfs quota list', and run this again", err)
+		}
 		if err := j.manifest.close(); err != nil {
 			j.note("the manifest is incomplete, so the next run compares more files: %v", err)
 		}
@@ -152,6 +158,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	if err := j.awaitMounts(ctx); err != nil {
 		return err
 	}
+	j.entered = time.Now()
 	// A killed restore has filled its target, but still owes it the settings. The slot of the top says so.
 	owed := &dfs.Attr{Ino: j.top.Ino, Mode: dfs.TypeFile}
 	if j.policies = j.policies || j.manifest.has(j.backup, owed); j.policies {
@@ -197,6 +204,9 @@ func (j *job) source(from origin) tree.Source {
 				if e.err = cmp.Or(e.checkAbove(), j.mayReplace(ctx, from, e)); e.err != nil && e.Kind == tree.Enter {
 					barred = e
 				}
+			}
+			if j.Delete {
+				j.noteLinked(&e.old)
 			}
 			for _, err := range e.lacks {
 				j.lose(e.path(), err)

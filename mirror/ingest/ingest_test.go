@@ -31,6 +31,7 @@ import (
 	"dfs/mirror/settings"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
+	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 	"dfs/test/cluster"
 )
@@ -65,6 +66,7 @@ func TestJobs(t *testing.T) {
 		"standsInForAPrivateParent": standsInForAPrivateParent, "sparesWhatTheBackupNeverHad": sparesWhatTheBackupNeverHad,
 		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
+		"sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
 		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -660,10 +662,35 @@ func sparesWhatWasExcluded(r *rig) {
 	r.is([]any{r.names("moved"), r.names("moved/raw")}, "[[raw] [data]]")
 }
 
-func TestHardLinkIntoAnotherSubvolumeBecomesACopy(t *testing.T) {
+func ownRig(t *testing.T) (*rig, *cluster.Cluster) {
 	c, dir := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3}), t.TempDir()
 	must(0, os.Chmod(filepath.Dir(dir), 0o755))
-	r := &rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to"), Manifest: []byte(t.TempDir()), Confirmed: true, Delete: true}}
+	return &rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to"), Manifest: []byte(t.TempDir()), Confirmed: true, Delete: true}}, c
+}
+
+func TestQuotaNeedsRoomForOneFileOnly(t *testing.T) {
+	r, c := ownRig(t)
+	const fill = "for f in a b c d; do head -c 100000 /dev/urandom >$f; done"
+	r.sh(fill)
+	r.run()
+	c.Eventually("the quota", func() error {
+		return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			reply, err := adminpb.NewAdminClient(conn).SetQuota(ctx, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(r.stat("").Ino), BytesMax: new(int64(550_000))})
+			if err == nil && !reply.Ready {
+				return dfs.EAGAIN
+			}
+			return err
+		})
+	})
+	r.sh(fill)
+	r.run()
+	r.equal("a", "b", "c", "d")
+	r.sh("head -c 200000 /dev/urandom >e")
+	r.is([]any{errors.Is(r.try(), dfs.EDQUOT), r.names("")}, "[true [a b c d]]")
+}
+
+func TestHardLinkIntoAnotherSubvolumeBecomesACopy(t *testing.T) {
+	r, c := ownRig(t)
 	r.sh("mkdir a b; touch gone")
 	r.run()
 	r.is(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {

@@ -1,8 +1,11 @@
 package ingest
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"dfs/client"
@@ -62,4 +65,37 @@ func sparesAnEscapedObject(r *rig) {
 	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("/db")}
 	r.run()
 	r.is(r.names(""), []string{object.Escaped("db"), "f"})
+}
+
+func sparesNewWork(r *rig) {
+	r.sh("mkdir data; touch data/f f old; ln f link; ln old older")
+	r.run()
+	r.sh("rm link old older; echo new >f")
+	r.spec.Delete, r.spec.Exclude = true, [][]byte{[]byte("/data")}
+	r.is(r.tryWith(before("f", func(*entry) {
+		r.is(r.fs.Rename(r.Context(), root, r.stat("").Ino, "data", r.stat("").Ino, "kept", 0), nil)
+		r.is(r.fs.WriteFile(r.Context(), root, r.at("new"), nil, 0o644), nil)
+	})), nil)
+	r.is([]any{r.lost, r.names(""), r.names("kept")}, "[[kept new] [f kept new] [f]]")
+}
+
+func sparesAnObjectThatMoves(r *rig) {
+	r.serve(map[string]string{"m": "x", "todo": "x"})
+	r.run()
+	r.spec.Delete = true
+	before, after := &server{objects: map[string]string{"m": "y"}}, &server{objects: map[string]string{"done": "x", "m": "y"}}
+	var now atomic.Pointer[server]
+	now.Store(before)
+	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/box/in/m" { // the listing has missed both keys
+			now.Store(after)
+		}
+		now.Load().ServeHTTP(w, req)
+	}))
+	defer h.Close()
+	r.spec.Access.Endpoint = h.URL
+	r.run(".")
+	r.is(r.names(""), "[m todo]")
+	r.run()
+	r.is(r.names(""), "[done m]")
 }
