@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/meta/row"
+	"dfs/meta/versions"
 )
 
 // AreaRow returns the row of a subvolume; nil if the folder is none.
@@ -160,17 +161,18 @@ func (tx *tx) number(folder dfs.Ino, a *row.Area, e Entrance) error {
 		inner.Above, a.Whole = folder, a.Whole && inner.Whole
 		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(row.Key1(row.KindArea, uint64(in.Ino)), inner.Encode(nil)))
 	}
-	if in.Area == a.Above {
-		a.Whole = a.Whole && (in.IsDir() || in.Nlink <= 1)
-		enterArea(in, folder)
+	if outer, err := tx.v.Outer(in); err != nil || outer != a.Above {
+		return err
 	}
+	a.Whole = a.Whole && (in.IsDir() || in.Nlink <= 1)
+	enterArea(in, folder)
 	return nil
 }
 
 // Outer returns the area of the folder that an inode is in.
 func (v View) Outer(in *row.Inode) (dfs.Ino, error) {
 	if in.Area != in.Ino {
-		return in.Area, nil
+		return versions.AreaOf(v.Rows, in)
 	}
 	a, err := v.AreaRow(in.Ino)
 	if err != nil || a == nil {

@@ -115,3 +115,14 @@ func TestRestoreCountsTheVersionsThatItAdds(t *testing.T) {
 	refused(t, s.restore("box", snapshot), "Nothing was changed")
 	s.uses("box", "bytes", "20")
 }
+
+func TestNewQuotaCountsTheVersionsOfADeletedSubvolume(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.Mkdir("box/d", 0o755))
+	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box/d").Ino), 100)
+	must(t, s.root.Put("box/d/k", []byte("22")), s.tree.Remove("box/d/k"), s.tree.Remove("box/d"))
+	s.limit(adminpb.Quota_FOLDER, uint64(s.attr("box").Ino), 100)
+	s.uses("box", "bytes", "2")
+	s.check()
+}
