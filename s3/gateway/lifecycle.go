@@ -23,7 +23,7 @@ const newestLevel = 13
 func (r *request) needLevel(b *bucket, what string) error {
 	_, err := r.versioning(b)
 	if err == nil && b.about.GetLevel() < newestLevel {
-		return notImplemented(what + " below format level 13: an admin can run 'dfs config set format-level 13'")
+		return notImplemented(what + " below format level 13: an admin can run 'dfs config set format-level=13'")
 	}
 	return err
 }
@@ -111,8 +111,11 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 func (r *request) mayExpire(c *lifecycle.Config) error {
 	for _, rule := range c.Rules {
 		may := func(version object.VersionID) bool {
-			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String()} // only a star matches this key
+			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String(), anyVersion: version != 0} // only a star matches this key
 			return r.keyAllows(r.bucket, &w) && (r.bucket.member || r.may(r.bucket, w) == nil)
+		}
+		if gid, lacks := r.bucket.lackedGroup(); lacks && (rule.Expiration != nil || rule.NoncurrentVersionExpiration != nil) {
+			return denied(fmt.Sprintf("Rules delete with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 		}
 		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) {
 			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that does.", rule.KeyPrefix()))

@@ -97,7 +97,7 @@ func (r *request) question(b *bucket, w *wish) *policy.Request {
 	q := &policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Snapshot: b.spelt, Trimmed: r.cfg.TrimSlashes, Values: func(name, tag string) []string { return r.values(w, name, tag) }}
 	q.Unknown = func(name string) bool {
 		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero() ||
-			name == "s3:existingobjecttag" && w.oldTags
+			name == "s3:existingobjecttag" && w.oldTags || name == "s3:versionid" && w.anyVersion
 	}
 	if r.operation.name == "HeadBucket" || r.operation.name == "ListAllMyBuckets" { // MinIO has actions of these names
 		q.Actions = append(q.Actions, "s3:"+r.operation.name)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/versity/versitygw/auth"
@@ -133,6 +134,17 @@ func (b *bucket) uid() uint32 { return b.actor.Cred.GetUid() }
 // owns reports whether the request may change the bucket itself.
 func (b *bucket) owns() bool { return b.uid() == 0 || b.uid() == b.entry.Owner.Cred.GetUid() }
 
+// lackedGroup returns a group that the bucket's owner has, and the request has not.
+func (b *bucket) lackedGroup() (uint32, bool) {
+	owner, own := b.entry.Owner.GetCred(), b.actor.GetCred()
+	for _, gid := range append([]uint32{owner.GetGid()}, owner.GetGroups()...) {
+		if b.uid() != 0 && gid != own.GetGid() && !slices.Contains(own.GetGroups(), gid) {
+			return gid, true
+		}
+	}
+	return 0, false
+}
+
 // ownerID names the owner in answers: the key that has made the bucket.
 func (b *bucket) ownerID() string {
 	return cmp.Or(string(b.entry.Settings[ownerSetting]), fmt.Sprint("uid:", b.entry.Owner.Cred.GetUid()))
@@ -205,6 +217,7 @@ type wish struct {
 	key, version, prefix string
 	object               *objects.Object // its ACL counts; nil: that of the bucket does
 	oldTags              bool            // the object is from a snapshot, so nothing says how it is tagged today
+	anyVersion           bool            // version stands for all that a lifecycle rule may delete
 }
 
 func (w *wish) resource(b *bucket) string {

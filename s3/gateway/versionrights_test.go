@@ -179,3 +179,18 @@ func TestKeyThatMayUploadMayTagItsUpload(t *testing.T) {
 	refused(t, puts.Put("box/k?tagging", []byte("<Tagging><TagSet></TagSet></Tagging>")), "AccessDenied")
 	refused(t, denied.Put("box/k", nil, "X-Amz-Tagging", "a=b"), "AccessDenied")
 }
+
+func TestRulesLendNoGroupAndSpareNoVersion(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	member := s.key(&metapb.AccessKey{Id: "member", Actor: &metapb.Actor{Cred: &metapb.Cred{Groups: []uint32{3000}}}}, 1000, "home")
+	must(t, member.Put("own", nil), member.Put("own?lifecycle", rulesOf(afterOneDay)))
+	refused(t, s.key(&metapb.AccessKey{Id: "plain"}, 1000, "home").Put("own?lifecycle", rulesOf(afterOneDay)), "group 3000")
+
+	must(t, s.tree.Mkdir("home/adopted", 0o755), s.tree.Chown("home/adopted", 1000, 7), s.key(&metapb.AccessKey{Id: "admin"}, 0, "home").Put("adopted", nil))
+	must(t, member.Put("adopted?lifecycle", rulesOf(afterOneDay))) // no key has the group of this folder
+
+	most := s.key(&metapb.AccessKey{Id: "most", Policy: []byte(`{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Condition": {"StringNotEquals": {"s3:versionid": "null"}}}}`)}, 0, ".")
+	must(t, most.Put("box?lifecycle", rulesOf(afterOneDay)))
+	refused(t, most.Put("box?lifecycle", rulesOf("<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>")), "AccessDenied")
+}
