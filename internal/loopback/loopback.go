@@ -17,35 +17,32 @@ const (
 	tries   = 1000
 )
 
-// given has the ports that Free has returned in this process. Their daemons may not listen yet, or be down.
-var given = struct {
+// claims keeps an abstract socket for each port that Free has returned, until the process ends. The port's daemon may not listen
+// yet, or be down, and no other call must take or even try the port then, in any process.
+var claims struct {
 	sync.Mutex
-	ports map[int]bool
-}{ports: map[int]bool{}}
+	held []net.Listener
+}
 
-// Free returns n addresses of 127.0.0.1 that are free, and that no other call in this process has returned.
+// Free returns n addresses of 127.0.0.1 that are free, and that no running process has got from it.
 func Free(n int) ([]string, error) {
-	given.Lock()
-	defer given.Unlock()
+	claims.Lock()
+	defer claims.Unlock()
 	var addrs []string
 	for range tries {
 		if len(addrs) == n {
 			return addrs, nil
 		}
-		port := portMin + rand.IntN(portMax-portMin)
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
-		l, err := net.Listen("tcp", addr)
-		if err != nil || given.ports[port] {
-			if err == nil {
-				_ = l.Close() // it has accepted no connection
-			}
+		addr := fmt.Sprintf("127.0.0.1:%d", portMin+rand.IntN(portMax-portMin))
+		claim, err := net.Listen("unix", "@dfs-claim-"+addr)
+		if err != nil {
 			continue
 		}
-		given.ports[port] = true
-		if err := l.Close(); err != nil {
-			return nil, err
+		if l, err := net.Listen("tcp", addr); err != nil || l.Close() != nil {
+			_ = claim.Close() // it has accepted no connection
+			continue
 		}
-		addrs = append(addrs, addr)
+		claims.held, addrs = append(claims.held, claim), append(addrs, addr)
 	}
 	return nil, errors.New("found no free ports on 127.0.0.1")
 }
