@@ -588,18 +588,6 @@ func (t *Table) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
 	}
 }
 
-// GrantCreated gives a session the lease on an inode that it has created under leases.
-func (t *Table) GrantCreated(session dfs.SessionID, ino dfs.Ino) []*metapb.Lease {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if s := t.attachedLocked(session); s != nil {
-		if h := t.grantLocked(s, ino, t.entryLocked(ino), true); h != nil {
-			return []*metapb.Lease{t.toProtoLocked(ino, h)}
-		}
-	}
-	return nil
-}
-
 // HasLease reports whether the session has a lease on the inode.
 func (t *Table) HasLease(session dfs.SessionID, ino dfs.Ino) bool {
 	t.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/intake"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -185,12 +186,27 @@ func (m *mutation) lock(ctx context.Context) error {
 			return err
 		}
 		m.inos, m.ends = inos, append(m.ends, done)
+	} else if err := m.adoptCreated(ctx); err != nil {
+		return err
 	}
 	done, err := m.l.beginLocks(ctx, m.req, m.commands)
 	if err == nil {
 		m.ends = append(m.ends, done)
 	}
 	return err
+}
+
+// adoptCreated records the leases on the inodes that the session has created in memory.
+func (m *mutation) adoptCreated(ctx context.Context) error {
+	var inos []dfs.Ino
+	err := m.l.s.node.LocalRead(func(v meta.View) (err error) {
+		inos, err = lease.Created(v, m.session, m.commands)
+		return err
+	})
+	if err != nil || len(inos) == 0 {
+		return m.l.s.failure(err)
+	}
+	return m.l.leases.Adopt(ctx, m.session, inos)
 }
 
 // propose commits commands in this term only, because the next leader grants leases of its own.

@@ -38,7 +38,7 @@ func (l *leadership) recallUnsent(ctx context.Context, session dfs.SessionID, in
 				return err
 			}
 			for _, ino := range inos {
-				if id != session && slices.ContainsFunc(s.Inodes, func(r meta.Range) bool { return r.Contains(uint64(ino)) }) {
+				if id != session && lease.Owns(&s, ino) {
 					makers[ino] = id
 				}
 			}
