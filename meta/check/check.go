@@ -82,7 +82,18 @@ type Checker struct {
 	Withheld func() query.WriterTest // see lease.Table
 	Suspect  func(dfs.NodeID)        // see fitness.Service
 
-	running sync.Mutex // held while a check runs
+	running sync.Mutex                            // held while a check runs
+	lost    atomic.Pointer[map[dfs.ChunkID]*loss] // of the last whole check
+}
+
+// FoundLost reports whether the last check has listed an extent as lost, and not just as doubtful or away.
+func (k *Checker) FoundLost(e dfs.Extent) bool {
+	lost := k.lost.Load()
+	if lost == nil {
+		return false
+	}
+	l := (*lost)[e.Chunk]
+	return l != nil && l.hits(e) && l.certain
 }
 
 // Runs reports whether a check is under way.
@@ -106,6 +117,9 @@ func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, salvager Open
 	c := &checking{g: t.Group(), trees: trees, masters: masters, salvager: salvager, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
 	c.lost, c.copies, c.withheld, c.suspect = map[dfs.ChunkID]*loss{}, k.Copies, k.Withheld, k.Suspect
 	err := c.run(ctx)
+	if err == nil {
+		k.lost.Store(new(c.lost))
+	}
 	var errno dfs.Errno
 	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {
 		return out.Send(&adminpb.CheckReply{Errno: uint32(errno), Done: true})

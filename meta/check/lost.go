@@ -38,6 +38,7 @@ type loss struct {
 
 	readable map[place]bool // the extents that salvage has tried; nil: none
 	final    bool           // some of those have failed with all servers up, so no repair will end
+	certain  bool           // no server of the cluster can bring back the extents that it hits
 }
 
 // doubtful reports whether only a read can tell which files are lost.
@@ -165,7 +166,8 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	for _, id := range slices.Sorted(maps.Keys(files)) {
 		f := &finding{Finding: c.lost[id].finding(id)}
 		if l := c.lost[id]; l != nil {
-			l.final = l.readable != nil && len(l.away) == 0 && f.Kind == "lost"
+			l.certain = len(l.away) == 0 && f.Kind == "lost"
+			l.final = l.certain && l.readable != nil
 		}
 		// Without --lost, the findings of the kinds "damaged" and "unreachable" have named the doubtful files.
 		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost && len(c.lost[id].denied) == 0 {

@@ -25,6 +25,7 @@ type Config struct {
 	Reap      func()           // frees the orphans that no session has open
 	OpenMover func(context.Context) (repair.Mover, error)
 	Gone      func() func(dfs.ChunkID) bool // see repair.Keeper.Gone
+	FoundLost func(dfs.Extent) bool         // see check.Checker.FoundLost
 	// Unreadable is repair.Keeper.Unreadable.
 	Unreadable func() func(dfs.ChunkID) bool
 	// ReapFor frees at least the idle orphans that count for some quotas.

@@ -39,7 +39,7 @@ func (b *batch) pick(k *keys.Bucket, w *keys.Way, c *metapb.ObjectChange) (pick 
 // isGivenUp reports whether an admin lets a version with lost data go. Else its lock would stop drains and restarts for years.
 func (l *Leader) isGivenUp(v meta.View, in *row.Inode) bool {
 	gone := l.term.Gone()
-	if gone == nil {
+	if gone == nil || !in.IsFile() {
 		return false
 	}
 	m, err := l.group.MapOf(v)
@@ -47,7 +47,8 @@ func (l *Leader) isGivenUp(v meta.View, in *row.Inode) bool {
 	if err != nil || m.Setting("bypass-lost-locks", 0) == 0 || slices.ContainsFunc(m.Servers, mayReturn) {
 		return false
 	}
-	lost, err := query.HasGone(v, &in.Attr, gone)
+	// An unreadable chunk can still have whole files, or only wrong modes on its servers. A check tells those apart.
+	lost, err := query.HasExtent(v, &meta.CopyRange{From: in.Ino, Len: in.Size}, func(e dfs.Extent) bool { return gone(e.Chunk) && l.term.FoundLost(e) })
 	return lost && err == nil
 }
 

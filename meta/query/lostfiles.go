@@ -288,13 +288,18 @@ func SharesGone(v meta.View, r *meta.CopyRange, gone func(dfs.ChunkID) bool) (bo
 	if gone == nil {
 		return false, nil
 	}
+	return HasExtent(v, r, func(e dfs.Extent) bool { return gone(e.Chunk) })
+}
+
+// HasExtent reports whether an extent in the source of a copy passes a test.
+func HasExtent(v meta.View, r *meta.CopyRange, test func(dfs.Extent) bool) (bool, error) {
 	source, in, err := v.Behind(r.From)
 	if err != nil {
 		return false, meta.FailureOf(err) // the command has the verdict
 	}
 	for off, end := r.FromOff, min(r.FromOff, dfs.FileMax)+min(r.Len, dfs.FileMax); ; {
 		list, more, err := source.ExtentsIn(in, off, end, meta.StepMax)
-		if has := slices.ContainsFunc(list, func(e dfs.Extent) bool { return gone(e.Chunk) }); has || !more || err != nil {
+		if has := slices.ContainsFunc(list, test); has || !more || err != nil {
 			return has, err
 		}
 		off = list[len(list)-1].End()

@@ -27,7 +27,7 @@ func (l *leadership) addParts() {
 		Now: s.cfg.Now, Full: s.space.full.Load, Suspect: l.suspect, Audit: audited{s}.audit, RecallUnsent: l.recallUnsent,
 		Reap:    func() { l.reapNow(false) },
 		ReapFor: l.reapFor,
-		Gone:    l.keeper.Gone, Unreadable: l.keeper.Unreadable,
+		Gone:    l.keeper.Gone, Unreadable: l.keeper.Unreadable, FoundLost: l.checks.FoundLost,
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
 	l.areas = area.New(l.duties, func(v meta.View, area dfs.Ino) (bool, error) {

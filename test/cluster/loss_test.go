@@ -270,6 +270,8 @@ func TestOnlyAnAdminGivesUpALostLockedVersion(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		c.ok(g.put("sound", "x"))
+		g.refuses(remove("lost", true), object.Locked) // no check has tried it
+		c.lostFiles()
 		g.refuses(remove("sound", true), object.Locked)
 		g.refuses(remove("lost", false), object.Locked)
 		c.setSetting("bypass-lost-locks", "off")
