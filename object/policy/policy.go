@@ -197,6 +197,19 @@ func (p Policy) MayDeny(caller, action string) bool {
 	})
 }
 
+// Covers reports whether an Allow is about a request, whatever its conditions say.
+func (p Policy) Covers(r *Request) bool {
+	return slices.ContainsFunc(p, func(s statement) bool {
+		s.conditions = nil
+		return s.Effect == Allow && s.concerns(r)
+	})
+}
+
+// Allows reports whether the policy lets anybody in.
+func (p Policy) Allows() bool {
+	return slices.ContainsFunc(p, func(s statement) bool { return s.Effect == Allow })
+}
+
 // Guards reports whether a Deny may concern a bucket or a resource with a prefix, and would miss them under another name.
 func (p Policy) Guards(bucket, prefix string) bool {
 	all := func(pattern string) bool { return strings.TrimPrefix(pattern, arnPrefix) == "*" }

@@ -140,6 +140,11 @@ func (r *request) putBucketACL() error {
 	} else if b.ownership() == withoutACLs {
 		return apiError(s3err.ErrAclNotSupported)
 	}
+	if a.opens(b.ownerID()) {
+		if err := r.mayInvite(); err != nil {
+			return err
+		}
+	}
 	return r.set(aclSetting, a.encode(b))
 }
 

@@ -109,12 +109,13 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 
 // mayExpire refuses rules that would delete more than the caller's policies allow it to.
 func (r *request) mayExpire(c *lifecycle.Config) error {
+	gid, lacks := r.bucket.lackedGroup()
 	for _, rule := range c.Rules {
 		may := func(version object.VersionID) bool {
 			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String(), anyVersion: version != 0} // only a star matches this key
 			return r.keyAllows(r.bucket, &w) && (r.bucket.member || r.may(r.bucket, w) == nil)
 		}
-		if gid, lacks := r.bucket.lackedGroup(); lacks && (rule.Expiration != nil || rule.NoncurrentVersionExpiration != nil) {
+		if lacks && (rule.Expiration != nil || rule.NoncurrentVersionExpiration != nil) {
 			return denied(fmt.Sprintf("Rules delete with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 		}
 		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) {

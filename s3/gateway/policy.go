@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/xml"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -62,7 +63,8 @@ func (r *request) keyAllows(b *bucket, w *wish) bool {
 	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
 		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
 	}
-	if r.limits != nil && w.action == "s3:PutObjectTagging" && r.operation.action == "s3:PutObject" && r.ask(r.limits, b, w) == policy.Silent { // likewise
+	if r.limits != nil && w.action == "s3:PutObjectTagging" && r.operation.action == "s3:PutObject" &&
+		r.ask(r.limits, b, w) == policy.Silent && !r.limits.Covers(r.question(b, w)) { // likewise, unless an Allow limits the tags
 		w = &wish{action: "s3:PutObject", key: w.key}
 	}
 	if r.limits != nil && b.snapshot != "" && w.key != "" {
@@ -206,7 +208,24 @@ func (r *request) putPolicy() error {
 	if err := r.checkKeys(malformed, p.Keys()...); err != nil {
 		return err
 	}
+	if p.Allows() {
+		if err := r.mayInvite(); err != nil {
+			return err
+		}
+	}
 	return r.set(policySetting, text)
+}
+
+// mayInvite refuses a key that would get a group by coming back as a guest. Below newestLevel, the bucket may have groups that no key has.
+func (r *request) mayInvite() error {
+	gid, lacks := r.bucket.lackedGroup()
+	if !lacks {
+		return nil
+	}
+	if _, err := r.versioning(r.bucket); err != nil || r.bucket.about.GetLevel() < newestLevel {
+		return err
+	}
+	return denied(fmt.Sprintf("Guests act with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 }
 
 func (*calls) GetBucketPolicy(ctx context.Context, _ string) ([]byte, error) {

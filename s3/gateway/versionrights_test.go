@@ -178,6 +178,24 @@ func TestKeyThatMayUploadMayTagItsUpload(t *testing.T) {
 	must(t, puts.Put("box/k", nil, "X-Amz-Tagging", "a=b"))
 	refused(t, puts.Put("box/k?tagging", []byte("<Tagging><TagSet></TagSet></Tagging>")), "AccessDenied")
 	refused(t, denied.Put("box/k", nil, "X-Amz-Tagging", "a=b"), "AccessDenied")
+
+	const only = `{"Effect": "Allow", "Resource": "*", "Action": "s3:PutObjectTagging", "Condition": {"StringEquals": {"s3:RequestObjectTag/a": "b"}}}`
+	limited := s.key(&metapb.AccessKey{Id: "limited", Policy: []byte(`{"Statement": [` + allow + "," + only + `]}`)}, 0, ".")
+	must(t, limited.Put("box/k", nil, "X-Amz-Tagging", "a=b"))
+	refused(t, limited.Put("box/k", nil, "X-Amz-Tagging", "a=c"), "AccessDenied")
+}
+
+func TestKeyLendsGuestsNoGroupThatItLacks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	member := s.key(&metapb.AccessKey{Id: "member", Actor: &metapb.Actor{Cred: &metapb.Cred{Groups: []uint32{3000}}}}, 1000, "home")
+	plain := s.key(&metapb.AccessKey{Id: "plain"}, 1000, "home")
+	reads := func(effect string) []byte {
+		return []byte(`{"Statement": {"Effect": "` + effect + `", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::own/*"}}`)
+	}
+	must(t, member.Put("own", nil, "X-Amz-Object-Ownership", "ObjectWriter"), member.Put("own?policy", reads("Allow")), plain.Put("own?policy", reads("Deny")))
+	refused(t, plain.Put("own?policy", reads("Allow")), "group 3000")
+	refused(t, plain.Put("own?acl", nil, "X-Amz-Acl", "public-read-write"), "group 3000")
 }
 
 func TestRulesLendNoGroupAndSpareNoVersion(t *testing.T) {
