@@ -106,7 +106,13 @@ func (w *worker) newestCopy(ctx context.Context) (tree.Source, error) {
 		return nil, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"}
 	}
 	_, err = w.repo.Survey(ctx) // a new file could share a lost pack of an older backup
-	return w.repo.Read(list[i], ""), err
+	repo := w.repo
+	return func(ctx context.Context, sink tree.Sink) error {
+		if err := repo.Read(list[i], "")(ctx, sink); err != nil {
+			return err
+		}
+		return repo.CheckHeaders(ctx)
+	}, err
 }
 
 func (w *worker) compare(ctx context.Context, folder, base uint64, copied tree.Source, slowly bool) error {

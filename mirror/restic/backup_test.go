@@ -262,6 +262,14 @@ func TestErrorsSayWhatIsWrong(t *testing.T) {
 	_, err = other.Survey(ctx)
 	must(t, err)
 
+	for _, last := range []int64{1, 10} {
+		p := r.index.pack(b.pack)
+		must(t, other.CheckHeaders(ctx))
+		must(t, d.Flip("/vault/"+packName(p.id), p.end+p.header-last, 1))
+		wantError(t, other.CheckHeaders(ctx), ErrDamaged)
+		must(t, d.Flip("/vault/"+packName(p.id), p.end+p.header-last, 1))
+	}
+
 	must(t, other.RereadIndex(ctx, 32))
 	for id := range other.index.loaded() {
 		must(t, d.Flip("/vault/"+id.in(indexDir), 40, 1))

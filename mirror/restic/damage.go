@@ -1,8 +1,14 @@
 package restic
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
+	"io/fs"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // A new file shares the blobs that the repository has already, and reads none of them. So whoever finds a damaged pack leaves a
@@ -39,4 +45,41 @@ func (r *Repo) checkMarked(ctx context.Context, packs map[string]int64) error {
 		}
 	}
 	return err
+}
+
+// CheckHeaders fails with ErrDamaged if the list of blobs at the end of a pack is damaged. No restore reads that, but restic
+// rebuilds a lost index from it.
+func (r *Repo) CheckHeaders(ctx context.Context) error {
+	x, err := r.currentIndex(ctx)
+	if err != nil {
+		return err
+	}
+	x.mu.RLock()
+	packs := slices.Clone(x.packs)
+	x.mu.RUnlock()
+	defer r.markDamage(ctx)
+	reads, reading := errgroup.WithContext(ctx)
+	reads.SetLimit(spansAhead)
+	for i := 0; i < len(packs) && reading.Err() == nil; i++ {
+		reads.Go(func() error { return r.checkHeader(reading, packs[i]) })
+	}
+	return cmp.Or(reads.Wait(), ctx.Err())
+}
+
+func (r *Repo) checkHeader(ctx context.Context, p pack) error {
+	data := make([]byte, p.header)
+	if err := r.store.ReadAt(ctx, packName(p.id), data, p.end); errors.Is(err, fs.ErrNotExist) {
+		return nil // a prune has removed it, or Survey reports it
+	} else if err != nil {
+		return err
+	}
+	sealed := data[:len(data)-4]
+	if _, err := r.key.unseal(sealed); err == nil && int(binary.LittleEndian.Uint32(data[len(sealed):])) == len(sealed) {
+		return nil
+	}
+	if sizes, err := r.store.Sizes(ctx, dataDir, []string{packName(p.id)}); err != nil || sizes[0] != p.end+p.header {
+		return err // old versions of restic split the blobs of a pack over index files
+	}
+	r.unmarked.Store(p.id, true)
+	return r.damaged("the header of "+packName(p.id), errChecksum)
 }
