@@ -123,6 +123,7 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if !req.Look {
+		defer l.removeFormer(ctx, req.Copy) // after the unlock, since copies share locks
 		defer l.lockHolds(req.Copy)()
 	}
 	c, err := l.holder(ctx, req)
@@ -149,6 +150,21 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c.Kind, out) })
 	}
 	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out.Created))
+}
+
+// removeFormer forgets the earlier mirrors between the same two folders, since a demotion would wait for them in vain.
+// One that keeps the source read-only stays.
+func (l *Leader) removeFormer(ctx context.Context, id uint64) {
+	all := l.all()
+	now := all[id]
+	if now.GetTarget() == nil || now.State.Base == nil {
+		return
+	}
+	for _, c := range all {
+		if c.Id != id && c.Folder == now.Folder && proto.Equal(c.Target, now.Target) && c.HeldNanos < now.AddedNanos && c.Fence == mirrorpb.Copy_OPEN {
+			_ = l.remove(ctx, c.Id, true) // the next round tries again
+		}
+	}
 }
 
 // judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. It is only as fresh as the oldest mirror that it copies.
@@ -242,6 +258,9 @@ func (l *Leader) noteHold(ctx context.Context, holder *mirrorpb.Copy, f folder, 
 		if holder.Kind == mirrorpb.Copy_SOURCE {
 			c = cmp.Or(all[holder.Id], holder)
 			all[c.Id], c.Folder, c.Certificate, c.Plan, c.Worker = c, holder.Folder, holder.Certificate, holder.Plan, req.Worker
+			if at := req.Target; at != nil {
+				c.Target = &mirrorpb.Origin{Cluster: at.Cluster, Folder: at.Folder}
+			}
 			if req.Whole == 0 { // a demotion must wait again
 				c.State.Base = nil
 			}

@@ -98,6 +98,36 @@ func TestFailbackKeepsSubvolumesHistoryAndPolicies(t *testing.T) {
 	})
 }
 
+func TestFailbackLowersNoPolicyOfAMovedFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top, two := t.Context(), dfs.Ino(target.top), must(dfs.Copies(2))
+		source.c.AddChunkServer()
+		source.c.WaitHealthy()
+		check(source.fs.SetPolicy(ctx, root, dfs.Ino(source.mkdir("old")), two))
+		target.now(id)
+		target.promote(id)
+		check(target.fs.Rename(ctx, root, top, "old", top, "new", 0))
+		source.now(source.follow(target, true, 0))
+		if got := must(source.fs.Stat(ctx, "/top/new")).Layout; got != two {
+			t.Errorf("the folder has %v", got)
+		}
+	})
+}
+
+func TestSourceForgetsAMirrorWhoseFolderFollowsAnew(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		target.now(id)
+		target.promote(id)
+		again := target.follow(source, true, 0)
+		target.fails(again, "no promoted mirror")
+		target.order(again, mirrorpb.ControlRequest_ACCEPT)
+		target.now(again)
+		if list := must(call(t.Context(), source.site, mirrorpb.MirrorsClient.List, &mirrorpb.ListRequest{})).Copies; len(list) != 1 || list[0].Id != again {
+			t.Errorf("a demotion would wait for %v", list)
+		}
+	})
+}
+
 func TestFailbackKeepsASubvolumeThatIsInTheWayOfAMove(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx, top := t.Context(), dfs.Ino(target.top)

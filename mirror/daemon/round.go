@@ -100,6 +100,9 @@ func (w *worker) holding(round uint64) *mirrorpb.HoldRequest {
 		Copy: w.copy.Id, Worker: w.session, Follows: w.isMirror(), Path: p.From, EveryNanos: p.EveryNanos, Exclude: p.Exclude,
 		Host: w.cfg.Client.Host, Whole: base, Keep: []uint64{w.common().GetSource(), round},
 	}
+	if m := w.fs.ClusterMap(); m != nil {
+		req.Target = &mirrorpb.Origin{Cluster: uint64(m.Cluster), Folder: w.copy.Folder}
+	}
 	if w.incomplete() != "" {
 		req.Whole = 0
 	}

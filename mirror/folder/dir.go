@@ -166,6 +166,8 @@ func (w *writer) setPolicy(ctx context.Context, d *dir) error {
 		return nil
 	case want == 0 && (d.in == nil || d.attr.Layout == d.in.attr.Layout):
 		return nil
+	case want == 0 && own && !d.record.NewPolicy && d.attr.Layout.Parity() > d.in.attr.Layout.Parity():
+		return nil // nothing says that the source has given it up
 	case want == 0:
 		want = d.in.attr.Layout
 	case want != d.attr.Layout:

@@ -302,6 +302,7 @@ func (b *builder) record(ctx context.Context, c *mirrorpb.Change) (r *tree.Recor
 		Protections: c.Protections, Policy: dfs.Layout(c.Policy),
 	}}
 	r.SamePolicy = c.Origin == mirrorpb.Change_SAME && c.Differs&uint32(mirrorpb.Change_POLICY) == 0
+	r.NewPolicy = c.Differs&uint32(mirrorpb.Change_POLICY) != 0
 	if depth := len(b.entered); depth == 0 {
 		r.Settings = b.Settings
 	} else if c.Origin == mirrorpb.Change_SAME {

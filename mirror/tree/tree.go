@@ -41,6 +41,7 @@ type Record struct {
 	Base   string
 
 	SamePolicy bool // of a folder: the base had it at the same place, with the same policy
+	NewPolicy  bool // of a folder: the base had it with another policy
 
 	// Of a regular file. Both lists are sorted, disjoint, and within Size.
 	Changed []Range // the bytes that may differ from the base, with all behind its old size; without InBase, it is not used

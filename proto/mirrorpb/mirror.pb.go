@@ -1215,6 +1215,7 @@ type Copy struct {
 	Certificate   uint64                 `protobuf:"fixed64,18,opt,name=certificate,proto3" json:"certificate,omitempty"`                                                               // of a source: that of the mirror, which has the same id in its own cluster
 	Serial        uint64                 `protobuf:"varint,20,opt,name=serial,proto3" json:"serial,omitempty"`                                                                          // of the worker's last state
 	HeldNanos     int64                  `protobuf:"varint,19,opt,name=held_nanos,json=heldNanos,proto3" json:"held_nanos,omitempty"`                                                   // see HoldRequest.advanced
+	Target        *Origin                `protobuf:"bytes,22,opt,name=target,proto3" json:"target,omitempty"`                                                                           // of a source: see HoldRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1394,6 +1395,13 @@ func (x *Copy) GetHeldNanos() int64 {
 		return x.HeldNanos
 	}
 	return 0
+}
+
+func (x *Copy) GetTarget() *Origin {
+	if x != nil {
+		return x.Target
+	}
+	return nil
 }
 
 type Plan struct {
@@ -2218,6 +2226,7 @@ type HoldRequest struct {
 	Look          bool                   `protobuf:"varint,11,opt,name=look,proto3" json:"look,omitempty"`         // change nothing
 	Exclude       [][]byte               `protobuf:"bytes,13,rep,name=exclude,proto3" json:"exclude,omitempty"`    // for the admin of the source
 	Advanced      bool                   `protobuf:"varint,12,opt,name=advanced,proto3" json:"advanced,omitempty"` // a round has ended, or a long one has gone on. Without that, the snapshots expire
+	Target        *Origin                `protobuf:"bytes,14,opt,name=target,proto3" json:"target,omitempty"`      // the cluster and the folder of the mirror
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2341,6 +2350,13 @@ func (x *HoldRequest) GetAdvanced() bool {
 		return x.Advanced
 	}
 	return false
+}
+
+func (x *HoldRequest) GetTarget() *Origin {
+	if x != nil {
+		return x.Target
+	}
+	return nil
 }
 
 type GrantsRequest struct {
@@ -3844,7 +3860,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\tunflushed\x18\x03 \x01(\bR\tunflushed\x12\x14\n" +
 	"\x05final\x18\x04 \x01(\bR\x05final\x12!\n" +
 	"\fbehind_nanos\x18\x05 \x01(\x03R\vbehindNanos\x12\x12\n" +
-	"\x04late\x18\x06 \x01(\bR\x04late\"\xf0\x06\n" +
+	"\x04late\x18\x06 \x01(\bR\x04late\"\x9f\a\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
@@ -3870,7 +3886,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\vcertificate\x18\x12 \x01(\x06R\vcertificate\x12\x16\n" +
 	"\x06serial\x18\x14 \x01(\x04R\x06serial\x12\x1d\n" +
 	"\n" +
-	"held_nanos\x18\x13 \x01(\x03R\theldNanos\x1a9\n" +
+	"held_nanos\x18\x13 \x01(\x03R\theldNanos\x12-\n" +
+	"\x06target\x18\x16 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06target\x1a9\n" +
 	"\vSealedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"B\n" +
@@ -3987,7 +4004,7 @@ const file_mirror_proto_rawDesc = "" +
 	"totalFiles\x12\x1f\n" +
 	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
 	"totalBytes\x12\x14\n" +
-	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xc4\x02\n" +
+	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\"\xf3\x02\n" +
 	"\vHoldRequest\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x06R\x04copy\x12\x18\n" +
 	"\afollows\x18\x02 \x01(\bR\afollows\x12\x12\n" +
@@ -4003,7 +4020,8 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\bR\bsettings\x12\x12\n" +
 	"\x04look\x18\v \x01(\bR\x04look\x12\x18\n" +
 	"\aexclude\x18\r \x03(\fR\aexclude\x12\x1a\n" +
-	"\badvanced\x18\f \x01(\bR\badvanced\"B\n" +
+	"\badvanced\x18\f \x01(\bR\badvanced\x12-\n" +
+	"\x06target\x18\x0e \x01(\v2\x15.dfs.mirror.v1.OriginR\x06target\"B\n" +
 	"\rGrantsRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x1f\n" +
 	"\vsince_nanos\x18\x02 \x01(\x03R\n" +
@@ -4231,60 +4249,62 @@ var file_mirror_proto_depIdxs = []int32{
 	19, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
 	37, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
 	22, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
-	13, // 14: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
-	14, // 15: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	21, // 16: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
-	18, // 17: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
-	18, // 18: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	22, // 19: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
-	5,  // 20: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
-	20, // 21: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
-	14, // 22: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	39, // 23: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 24: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
-	13, // 25: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	14, // 26: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	15, // 27: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	38, // 28: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	39, // 29: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 30: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	41, // 31: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	42, // 32: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	43, // 33: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	39, // 34: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 35: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
-	15, // 36: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 37: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	16, // 38: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	17, // 39: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	6,  // 40: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	15, // 41: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	17, // 42: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	22, // 43: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	19, // 44: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	7,  // 45: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	23, // 46: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	30, // 47: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	32, // 48: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	33, // 49: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	24, // 50: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	26, // 51: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
-	34, // 52: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	36, // 53: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	9,  // 54: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	28, // 55: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	31, // 56: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	15, // 57: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	15, // 58: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	25, // 59: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	27, // 60: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
-	35, // 61: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	15, // 62: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	54, // [54:63] is the sub-list for method output_type
-	45, // [45:54] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	13, // 14: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
+	13, // 15: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
+	14, // 16: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
+	21, // 17: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	18, // 18: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
+	18, // 19: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
+	22, // 20: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	5,  // 21: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
+	20, // 22: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
+	14, // 23: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	13, // 24: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
+	39, // 25: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 26: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	13, // 27: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	14, // 28: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	15, // 29: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	38, // 30: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	39, // 31: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 32: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	41, // 33: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	42, // 34: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	43, // 35: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	39, // 36: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	40, // 37: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	15, // 38: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 39: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	16, // 40: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	17, // 41: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 42: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	15, // 43: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	17, // 44: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	22, // 45: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	19, // 46: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 47: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	23, // 48: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	30, // 49: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	32, // 50: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	33, // 51: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	24, // 52: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	26, // 53: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	34, // 54: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	36, // 55: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	9,  // 56: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	28, // 57: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	31, // 58: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	15, // 59: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	15, // 60: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	25, // 61: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	27, // 62: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	35, // 63: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	15, // 64: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	56, // [56:65] is the sub-list for method output_type
+	47, // [47:56] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
