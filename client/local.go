@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"dfs"
 	"dfs/client/internal/lease"
@@ -100,3 +101,6 @@ func (fs *FS) hasIntents(ino dfs.Ino) bool {
 	defer in.mu.Unlock()
 	return in.syncs >= tracksFrom
 }
+
+// Now returns the time by the leader's clock, which dates the changes of files.
+func (fs *FS) Now() time.Time { return fs.link.LeaderTime() }

@@ -20,3 +20,14 @@ func TestFormsThatRsyncReadsOtherwiseAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestEscapedObjectCountsAsItsKey(t *testing.T) {
+	for pattern, want := range map[string]bool{"a": true, "/d/a": true, ".s3-*": true, "/d/.s3-f-a": true, ".*": false, "*-*": false} {
+		if Matches([][]byte{[]byte(pattern)}, "/d/.s3-f-a") != want {
+			t.Errorf("%s: want %v", pattern, want)
+		}
+	}
+	if Matches([][]byte{[]byte(".*")}, "/.s3-h-00") {
+		t.Error("a long key counts as a dotfile")
+	}
+}

@@ -8,6 +8,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"dfs/object"
 )
 
 // Bounds of the patterns of one copy.
@@ -68,10 +70,24 @@ func Check(patterns [][]byte) error {
 }
 
 // Matches reports whether the last name of a path is left out. The path begins with "/".
+//
+// A gateway renames the object "a" to ".s3-f-a" when the folder "a/" arrives. So such a name counts as its key, unless the
+// pattern is escaped too: else "a" would let it in, and ".*" would leave it out.
 func Matches(patterns [][]byte, name string) bool {
+	dir, stored := path.Split(name)
+	key := stored
+	if part, whole := object.KeyOf(stored); whole && part != "" {
+		key = part
+	} else if object.IsEscaped(stored) {
+		key = stored[1:] // hashed or empty, and so no dotfile
+	}
 	return slices.ContainsFunc(patterns, func(p []byte) bool {
-		is, _ := path.Match(string(p), path.Base(name))
-		return is || string(p) == name
+		last := key
+		if last != stored && object.IsEscaped(path.Base(string(p))) {
+			last = stored
+		}
+		is, _ := path.Match(string(p), last)
+		return is || string(p) == dir+last
 	})
 }
 

@@ -69,13 +69,17 @@ func (j *job) exempts(ctx context.Context, from origin, at string, a *dfs.Attr) 
 	return j.excludes(at) || j.excludesObject(ctx, at, a) || path.Base(at) == object.UploadsName || from.spares(ctx, at)
 }
 
-// excludesObject is excludes for the key behind an escaped name.
+// excludesObject is excludes for the key behind a hashed name. If that cannot be read, it may be excluded.
 func (j *job) excludesObject(ctx context.Context, at string, a *dfs.Attr) bool {
 	dir, name := path.Split(at)
-	if len(j.Exclude) == 0 || !object.IsEscaped(name) {
+	if len(j.Exclude) == 0 || !object.IsHashed(name) {
 		return false
 	}
-	long, _ := j.fs.GetXattr(ctx, root, a.Ino, object.LongXattr) // only a hashed name has it
+	long, err := j.fs.GetXattr(ctx, root, a.Ino, object.LongXattr)
+	if err != nil && !errors.Is(err, dfs.ENODATA) {
+		j.lose(at, fmt.Errorf("not removed: cannot read its key: %w", err))
+		return true
+	}
 	part, ok := object.PartOf(name, a.Type(), string(long))
 	return ok && j.excludes(dir+strings.TrimSuffix(part, "/"))
 }
@@ -86,10 +90,15 @@ func (j *job) noteLinked(a *dfs.Attr) {
 	}
 }
 
-// isRecent reports whether a name may be new work, or what the job has checked under another one. A ctime far ahead is from a wrong clock.
+// isRecent reports whether a name may be new work, or what the job has checked under another one.
 func (j *job) isRecent(a *dfs.Attr) bool {
 	_, own := j.touched.Load(a.Ino)
-	return !own && a.Ctime.Time().After(j.entered) && time.Until(a.Ctime.Time()) < time.Minute
+	return !own && changedBetween(a.Ctime, j.entered, j.fs.Now())
+}
+
+// changedBetween allows for clocks that differ a little. A ctime far ahead is from a wrong one.
+func changedBetween(ctime dfs.Time, began, now time.Time) bool {
+	return ctime.Time().After(began) && ctime.Time().Sub(now) < time.Minute
 }
 
 // keeps decides about a name that only the target has.

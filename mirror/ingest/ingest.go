@@ -67,7 +67,7 @@ type job struct {
 	buffers  buffers
 	mounts   mountTable
 
-	entered time.Time // when it had the target
+	entered time.Time // when it had the target, by the leader's clock
 	touched sync.Map  // inodes of the target whose ctime the job itself may change, by another of their names
 
 	going   []string // the last name that was counted as removed, and such folders above it
@@ -158,7 +158,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	if err := j.awaitMounts(ctx); err != nil {
 		return err
 	}
-	j.entered = time.Now()
+	j.entered = j.fs.Now()
 	// A killed restore has filled its target, but still owes it the settings. The slot of the top says so.
 	owed := &dfs.Attr{Ino: j.top.Ino, Mode: dfs.TypeFile}
 	if j.policies = j.policies || j.manifest.has(j.backup, owed); j.policies {

@@ -56,10 +56,10 @@ func (l *local) spares(_ context.Context, at string) bool {
 	return busy
 }
 
-// noteChange follows the listing of a folder. A ctime far ahead is from a wrong clock.
+// noteChange follows the listing of a folder.
 func (l *local) noteChange(dir *localFile) {
 	st, err := dir.stat(unix.AT_STATX_FORCE_SYNC)
-	if at := timeOf(st.Ctime); err != nil || at != dir.e.Ctime || at.Time().After(l.began) && time.Until(at.Time()) < time.Minute {
+	if at := timeOf(st.Ctime); err != nil || at != dir.e.Ctime || changedBetween(at, l.began, time.Now()) {
 		l.busy.Store(dir.e.path(), true)
 		l.lose(dir.e.path(), errors.New("it has changed during the import, so the copy may lack names that have moved: run that again"))
 	}
