@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -22,7 +23,7 @@ func (f *File) pin(ctx context.Context, part data.Span, w *WriteOptions) (n *lea
 	case goesOn:
 		call.To = f.callEnd
 		n, err = in.pinStripes(ctx, call)
-	case want != nil && !in.writesAlone() && !in.mayBeMapped():
+	case want != nil && !in.writesAlone() && !in.hasStores():
 		if call.To = w.end(part); call.To >= part.To {
 			n, err = f.beginStripes(ctx, call, want)
 		}
@@ -62,7 +63,7 @@ func (f *File) beginStripes(ctx context.Context, call data.Span, want *metapb.St
 			n, err = in.fs.acquire(ctx, in, want)
 		}
 	}
-	if n != nil && n.Stripes != nil && (!lease.Within(call, n.Stripes) || in.mayBeMapped() || in.hasStores()) { // stores may lie anywhere
+	if n != nil && n.Stripes != nil && (!lease.Within(call, n.Stripes) || in.hasStores()) { // stores may lie anywhere
 		in.fs.leases.Unpin(n, nil)
 		return nil, nil
 	}
@@ -118,6 +119,11 @@ func (in *inode) endStripes(ctx context.Context) (err error) {
 	return err
 }
 
-// mayBeMapped reports whether a recall would make the kernel drop pages. The kernel then discards the attributes whose request
-// has caused that recall, and keeps a size without the bytes of other mounts.
-func (in *inode) mayBeMapped() bool { return in.fs.kernel.Present() && in.mapped(false) }
+// hideStriped takes the pages of a write under a stripe lease from programs that may have mapped the file. Their next access
+// then needs a request, which ends the stripes. So the recall finds no pages: it could not write their stores back, and
+// dropping them would make the kernel discard the size whose request has caused that recall.
+func (in *inode) hideStriped(u *kernel.PageUse, held *lease.Entry) {
+	if held.Stripes != nil && in.fs.kernel.Present() && in.mapped(false) {
+		in.fs.kernel.DropWritten(&in.pages, u)
+	}
+}

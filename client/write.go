@@ -147,6 +147,7 @@ func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off
 		}
 		in.fs.grants.EndSpending(spent)
 	}
+	in.hideStriped(u, held)
 	in.fs.kernel.EndWrite(&in.pages, readsWait)
 	var more *lease.MoreParts
 	// A later part that has to wait for a grant still comes before the writes of other clients.

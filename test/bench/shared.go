@@ -140,7 +140,7 @@ func (s stripes) write(ctx context.Context) (float64, error) { return s.compute(
 
 // compute is write for a program that keeps its processor busy for a while before each piece.
 func (s stripes) compute(ctx context.Context, each time.Duration) (float64, error) {
-	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY, 0o644)
+	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_RDWR, 0o644) // as MPI and HDF5 do
 	if err != nil {
 		return 0, err
 	}

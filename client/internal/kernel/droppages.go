@@ -75,6 +75,12 @@ func (k *Cache) DropStray(g *PageGuard, copied data.Span) {
 	k.DropRead(g, copied)
 }
 
+// DropWritten drops the pages that a write has filled, before its reply.
+func (k *Cache) DropWritten(g *PageGuard, write *PageUse) {
+	whole := data.WholePages(write.Span)
+	write.dropped = whole.From >= whole.To || k.DropPages(g, whole, CoverMax)
+}
+
 // DropRefused drops the pages into which the kernel has copied bytes that are not written.
 func (k *Cache) DropRefused(g *PageGuard, copied data.Span) {
 	k.Disown(g.Ino)

@@ -62,6 +62,7 @@ type PageUse struct {
 	round   uint64       // lease.Table.Round when the lease was there
 	Got     []byte       // of a read of whole pages: the reply
 	Refused bool         // of a read: the kernel gets no bytes
+	dropped bool         // of a write: the kernel keeps none of its bytes
 	old     bool         // of a write: the kernel has read bytes again that it writes over
 	free    []data.Span  // of a write: pages that the kernel has read meanwhile, so that the write has none of them locked
 }
@@ -168,7 +169,7 @@ func (g *PageGuard) Add(u *PageUse) {
 // that the kernel gets old bytes in the pages that they write to.
 func (g *PageGuard) remove(u *PageUse) {
 	g.uses = slices.DeleteFunc(g.uses, func(o *PageUse) bool { return o == u })
-	if !u.Refused {
+	if !u.Refused && !u.dropped {
 		g.filled++
 	}
 	if !u.reads() {
