@@ -19,6 +19,9 @@ type Listing struct {
 	// Lease names the lease on the folder under which the kernel may cache the listing. No two
 	// leases have the same name. 0: there is none.
 	Lease uint64
+
+	// Unguarded says that a folder of a snapshot is known to lack dfs.FlagGuarded.
+	Unguarded bool
 }
 
 // ReadDir lists up to limit entries behind the one with that cookie; 0 begins. With plus, each
@@ -28,7 +31,9 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 	at := fs.leases.Now()
 	var listed lease.RequestTime
 	known := false
-	if cred.Checked {
+	if parent, ends := fs.old.Ends(ino, cookie); ends && cred.Checked {
+		return Listing{End: true, Parent: parent}, nil
+	} else if cred.Checked {
 		var cached lease.List
 		cached, listed, known = fs.leases.List(ino, cookie, limit, plus)
 		list = Listing{Entries: cached.Entries, End: cached.End, Parent: cached.Parent}
@@ -65,11 +70,16 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 	if cookie != 0 && cred.Checked && fs.leases.HasPage(ino) {
 		req.Limit = ahead.ListMax
 	}
+	under := fs.old.Lease(ino)
 	at, reply, err := fs.ahead.AskPage(ctx, req)
+	if err == nil && ino.InSnapshot() && reply.Attr != nil { // older leaders send none
+		err = fs.old.EndList(under, reply)
+	}
 	if err != nil {
 		return Listing{}, at, err
 	}
 	list := Listing{Entries: make([]dfs.Entry, min(limit, len(reply.Entries))), End: reply.End && len(reply.Entries) <= limit, Parent: dfs.Ino(reply.Parent)}
+	list.Unguarded = reply.Attr != nil && reply.Attr.Flags&dfs.FlagGuarded == 0
 	for i, e := range reply.Entries[:len(list.Entries)] {
 		list.Entries[i] = dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
 		if e.Attr != nil {

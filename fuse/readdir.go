@@ -1,10 +1,10 @@
 package fuse
 
 import (
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"dfs"
 	"dfs/fuse/internal/uploads"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // Places in a listing, as for lseek(2) and telldir(3). 0 is before ".". The place behind an entry
@@ -53,11 +53,6 @@ func (fs *fileSystem) listPlus(cancel <-chan struct{}, input *gofuse.ReadIn, out
 // entry fits. There is no state between two parts, because the next request names its place.
 func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, omit omit, add func(gofuse.DirEntry, *dfs.Attr, uint64) bool) gofuse.Status {
 	ino := fs.ino(input.NodeId)
-	if ino.InSnapshot() {
-		if err := fs.mayList(r, &input.InHeader, ino); err != nil {
-			return r.status(err)
-		}
-	}
 	keep := fs.keepsListings() && !isAlias(input.NodeId)
 	if keep {
 		fs.beginList(ino)
@@ -98,6 +93,9 @@ func (fs *fileSystem) fill(r *request, h *gofuse.InHeader, ino dfs.Ino, p *part)
 			cookie = 0
 		}
 		list, err := fs.client.ReadDir(r, cred, ino, cookie, p.limit, p.plus || p.omit != nil)
+		if err == nil && ino.InSnapshot() && !list.Unguarded && (cookie == 0 || len(list.Entries) > 0) {
+			err = fs.mayList(r, h, ino)
+		}
 		if err != nil {
 			return err
 		}

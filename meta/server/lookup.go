@@ -428,8 +428,13 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		return nil, err
 	}
 	var list meta.Listing
+	var old *metapb.Attr
 	err = s.read(ctx, func(v meta.View) (err error) {
-		list, err = s.list(v, req)
+		if list, err = s.list(v, req); err != nil || !dfs.Ino(req.Ino).InSnapshot() {
+			return err
+		}
+		dir, err := v.GetAttr(dfs.Ino(req.Ino)) // a mount must know whether it is guarded
+		old = rpc.AttrToProto(&dir)
 		return err
 	})
 	var extents map[dfs.Ino][]dfs.Extent
@@ -458,7 +463,9 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		errno, err := verdict(err)
 		return &metapb.ReadDirReply{Errno: errno}, err
 	}
-	return listing(&list, extents, leases), nil
+	out := listing(&list, extents, leases)
+	out.Attr = old
+	return out, nil
 }
 
 // prefetchDir is ReadDir for a client that expects requests for the entries. It grants speculative leases.

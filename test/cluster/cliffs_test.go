@@ -141,3 +141,27 @@ func TestPackingATreeBeyondTheCacheTakesFewCalls(t *testing.T) {
 		u.contents(listed, numbered(0, 1, sampleBytes))
 	})
 }
+
+// A kernel lists a folder until it gets no entry, and a mount must know whether the folder is guarded.
+func TestListingASmallFolderOfASnapshotTakesOneCall(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		dirs := c.dataSet(t, 2, 10)
+		u := user{t, "reader", c.Client()}
+		u.fs.SetInvalidator(&attrCache{})
+		set := u.find(dfs.RootIno, "set")
+		c.folderSnapshot(set, "s")
+		top := u.find(u.find(set, dfs.SnapshotsLongName), "s")
+		u.list(top)
+		u.set(dirs[1], client.SetAttr{Mode: new(uint32(0o700))})
+		for i, dir := range dirs {
+			before := u.fs.Stats().Asked
+			list, err := u.fs.ReadDir(t.Context(), root, dir.In(top.Slot()), 0, 100, true)
+			c.ok(err)
+			rest, err := u.fs.ReadDir(t.Context(), root, dir.In(top.Slot()), list.Entries[4].Cookie, 100, true)
+			c.ok(err)
+			is(u, "the end", rest.End && len(rest.Entries) == 0 && rest.Parent == list.Parent, true)
+			is(u, "unguarded", list.Unguarded, i == 0)
+			is(u, "calls", u.fs.Stats().Asked-before, 1)
+		}
+	})
+}

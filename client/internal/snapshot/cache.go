@@ -36,12 +36,13 @@ type Cache struct {
 	Top         atomic.Uint64 // see Serve
 	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
 	topAttr     atomic.Pointer[dfs.Attr]
+	listed      atomic.Pointer[listed]
 
 	mu        sync.Mutex
 	asked     time.Time
-	visits    []visit      // the newest first
-	entrances []entrance   // the same
-	folders   []seenFolder // the same
+	visits    []visit    // the newest first
+	entrances []entrance // the same
+	folders   map[dfs.Ino]seenFolder
 	walks     walks
 }
 

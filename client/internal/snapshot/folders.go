@@ -1,17 +1,18 @@
 package snapshot
 
 import (
-	"slices"
 	"time"
 
 	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // The kernel asks for the ACL of a folder after each lookup, whose reply has just said whether there is one.
 
 // Bounds of those replies.
 const (
-	foldersMax = 8
+	foldersMax = 2 * pageEntries  // ls -l asks for each subfolder of a listing
 	folderKept = 2 * entranceKept // also serves the last lookup that an entrance answers
 )
 
@@ -28,9 +29,11 @@ func (c *Cache) noteFolder(a *dfs.Attr) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.folders = slices.DeleteFunc(c.folders, func(f seenFolder) bool { return f.attr.Ino == a.Ino })
+	if delete(c.folders, a.Ino); c.folders == nil || len(c.folders) >= foldersMax {
+		c.folders = map[dfs.Ino]seenFolder{}
+	}
 	if a.Flags&dfs.FlagGuarded == 0 {
-		c.folders = slices.Insert(c.folders[:min(len(c.folders), foldersMax-1)], 0, seenFolder{*a, time.Now()})
+		c.folders[a.Ino] = seenFolder{*a, time.Now()}
 	}
 }
 
@@ -41,10 +44,32 @@ func (c *Cache) FolderXattrs(ino dfs.Ino) (attr dfs.Attr, known bool) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, f := range c.folders {
-		if f.attr.Ino == ino {
-			return f.attr, time.Since(f.at) < folderKept
-		}
+	f, known := c.folders[ino]
+	return f.attr, known && time.Since(f.at) < folderKept
+}
+
+// listed is the last listing that has reached the end of a folder. The kernel asks once more behind its last entry.
+type listed struct {
+	folder, parent dfs.Ino
+	cookie, under  uint64
+}
+
+// EndList takes over the reply to a listing. under is the result of Lease before the request.
+func (c *Cache) EndList(under uint64, reply *metapb.ReadDirReply) error {
+	dir := rpc.AttrFromProto(reply.Attr)
+	if err := c.Admit(&dir); err != nil {
+		return err
 	}
-	return attr, false
+	if n := len(reply.Entries); reply.End && n > 0 && under != 0 && c.leased(dir.Ino) == dfs.SnapshotLease(dir.Change) {
+		c.listed.Store(&listed{dir.Ino, dfs.Ino(reply.Parent), reply.Entries[n-1].Cookie, under})
+	}
+	return nil
+}
+
+// Ends reports whether a folder is known to have no entry behind a cookie.
+func (c *Cache) Ends(folder dfs.Ino, cookie uint64) (parent dfs.Ino, ends bool) {
+	if l := c.listed.Load(); l != nil && l.folder == folder && l.cookie == cookie {
+		return l.parent, c.Lease(folder) == l.under
+	}
+	return 0, false
 }
