@@ -24,7 +24,7 @@ func (tx *tx) vacate(in, dir *row.Inode, name string) (*versions.Key, error) {
 	if dir.S3.Versions.Bucket == 0 {
 		return nil, nil
 	}
-	part, ok := versions.PartOf(name, in)
+	part, ok := versions.PartToKeep(name, in)
 	k, err := versions.At(tx.t, dir, part)
 	if !ok || k == nil {
 		return nil, err
@@ -114,6 +114,8 @@ func (tx *tx) anyInode(ino dfs.Ino) (*row.Inode, error) {
 func (tx *tx) keepUnlinked(in, dir *row.Inode, name string) (bool, error) {
 	k, err := tx.vacate(in, dir, name)
 	if k == nil || !k.Keeps(in) {
+		return false, err
+	} else if stays, err := k.Has(in); stays || err != nil { // "a" and ".s3-f-a" were links of one file
 		return false, err
 	}
 	return in.Nlink == 1, tx.pushVersion(k, in, in.Nlink > 1)

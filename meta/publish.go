@@ -235,17 +235,8 @@ func (o *Publish) label(tx *tx, in *row.Inode) (_ Reply, err error) {
 }
 
 func (o *Publish) check() error {
-	bytes := 0
-	for _, x := range o.Xattrs {
-		if bytes += len(x.Value); x.Name == "" || len(object.XattrPrefix)+len(x.Name) > dfs.XattrNameMax || strings.IndexByte(x.Name, 0) >= 0 {
-			return dfs.EINVAL
-		}
-	}
-	if len(o.Xattrs) > object.XattrsMax || bytes > object.XattrBytes || max(len(o.Digest.ETag), len(o.Digest.Checksum)) > object.DigestMax {
-		return dfs.E2BIG
-	}
 	_, err := access.ParseACL(o.Rights.ACL)
-	return err
+	return cmp.Or(object.CheckLabels(o.Xattrs, o.Digest), err)
 }
 
 // file returns the draft, or an inode that the command does not write yet.
@@ -445,6 +436,9 @@ func (tx *tx) takeName(dir *row.Inode, o occupant) error {
 
 // dropKeys removes files or empty folders. The trash takes no part of an upload.
 func (tx *tx) dropKeys(dir *row.Inode, list ...occupant) (err error) {
+	if len(list) == 2 && dir.S3.Versions.Bucket != 0 { // the hidden file is the older version
+		list = []occupant{list[1], list[0]}
+	}
 	for _, o := range list {
 		if err = tx.takeName(dir, o); err != nil {
 			return err

@@ -61,8 +61,8 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	return tx.attr(r.source), nil
 }
 
-func (r *renaming) mayLeave(in, from, to *row.Inode) error {
-	return cmp.Or(versions.Depart(r.tx.t, in, from, to), r.tx.mayName(in, r.versioned()))
+func (r *renaming) mayLeave(in, from, to *row.Inode, name string) error {
+	return cmp.Or(versions.Depart(r.tx.t, in, from, to, name), r.tx.mayName(in, r.versioned()))
 }
 
 // leave keeps the version of S3 that a file is under its old name.
@@ -228,11 +228,11 @@ func (r *renaming) allowed() error {
 		return dfs.ENOTEMPTY
 	}
 	if err := cmp.Or(versions.MayRemoveFolder(r.tx.t, r.target), versions.MayMove(r.source, r.from, r.to), r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode),
-		r.mayLeave(r.source, r.from, r.to), r.tx.mayUnlink(r.target, r.to)); err != nil {
+		r.mayLeave(r.source, r.from, r.to, r.NewName), r.tx.mayUnlink(r.target, r.to)); err != nil {
 		return err
 	}
 	if exchange {
-		if err := cmp.Or(versions.MayMove(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode), r.mayLeave(r.target, r.to, r.from)); err != nil {
+		if err := cmp.Or(versions.MayMove(r.target, r.to, r.from), r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode), r.mayLeave(r.target, r.to, r.from, r.Name)); err != nil {
 			return err
 		}
 	}
@@ -262,7 +262,9 @@ func (r *renaming) replace() error {
 		return err
 	}
 	if r.target != nil {
-		entries = 0
+		if entries = 0; tx.memo.level >= TrustLevel {
+			r.source.InheritKey(r.target, r.NewName)
+		}
 		err = tx.setName(b, b.Find(r.NewName), r.source)
 		if err == nil {
 			err = tx.dropLink(r.target, r.to, r.NewName)

@@ -175,3 +175,17 @@ func IsEndpoint(mountpoint string) bool {
 	scheme, host, _ := strings.Cut(strings.ToLower(mountpoint), "://")
 	return (scheme == "http" || scheme == "https") && host != "" && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789_.:[]-") == ""
 }
+
+// CheckLabels refuses what no file can store beside its bytes.
+func CheckLabels(xattrs []Xattr, d Digest) error {
+	bytes := 0
+	for _, x := range xattrs {
+		if bytes += len(x.Value); x.Name == "" || len(XattrPrefix)+len(x.Name) > dfs.XattrNameMax || strings.IndexByte(x.Name, 0) >= 0 {
+			return dfs.EINVAL
+		}
+	}
+	if len(xattrs) > XattrsMax || bytes > XattrBytes || max(len(d.ETag), len(d.Checksum)) > DigestMax {
+		return dfs.E2BIG
+	}
+	return nil
+}

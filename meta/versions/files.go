@@ -99,10 +99,10 @@ func NeedsID(r Reader, in, dir *row.Inode, fresh bool) (bool, error) {
 	return IsKept(r, in)
 }
 
-// Depart comes before a rename. A file that leaves its bucket keeps its version there, as if it were removed.
-func Depart(r Reader, in, from, to *row.Inode) error {
+// Depart comes before a rename. A file that leaves its bucket, or gets a name that is no key, keeps its version as if it were removed.
+func Depart(r Reader, in, from, to *row.Inode, name string) error {
 	bucket := from.S3.Versions.Bucket
-	if bucket == 0 || bucket == to.S3.Versions.Bucket {
+	if _, isKey := PartOf(name, in); bucket == 0 || bucket == to.S3.Versions.Bucket && (isKey || object.IsHashed(name)) {
 		return nil
 	}
 	top, err := inode(r, bucket)

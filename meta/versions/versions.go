@@ -76,6 +76,26 @@ func PartOf(name string, in *row.Inode) (part string, ok bool) {
 	return part, ok && (!in.S3.Outdone || name == part)
 }
 
+// PartToKeep is PartOf for a name that goes. A replaced object counts again if a mount has written to it since, because no
+// version has those bytes.
+func PartToKeep(name string, in *row.Inode) (part string, ok bool) {
+	if IsSettled(in) {
+		return PartOf(name, in)
+	}
+	return object.PartOf(name, in.Type(), in.S3.Long)
+}
+
+// Has reports whether a file that is losing a name has this key by another one.
+func (k *Key) Has(in *row.Inode) (bool, error) {
+	if in.Nlink == 1 {
+		return false, nil
+	}
+	list, err := Of(k.Rows, in)
+	return slices.ContainsFunc(list, k.is), err
+}
+
+func (k *Key) is(other *Key) bool { return k.Bucket == other.Bucket && k.Text == other.Text }
+
 // At returns the key that continues in a folder with some text; nil if that has no versions.
 func At(r Reader, dir *row.Inode, rest string) (*Key, error) {
 	if dir.S3.Versions.Bucket == 0 || workfolder.IsStaged(dir.Ino, rest) { // S3 could not remove a version under a temporary name
@@ -113,7 +133,7 @@ func Of(r Reader, in *row.Inode) (list []*Key, _ error) {
 		k, keyErr := At(r, dir, part)
 		if err = cmp.Or(err, keyErr); err != nil {
 			return nil, err
-		} else if ok && k != nil && k.Text != "" {
+		} else if ok && k != nil && k.Text != "" && !slices.ContainsFunc(list, k.is) {
 			list = append(list, k)
 		}
 	}

@@ -32,7 +32,7 @@ func TestMarkersAreNoVersionsToKeep(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/k", []byte("1")), s.root.Put("box/k", []byte("2")))
-	must(t, s.tree.Remove("box/k"), s.root.Put("box/k", []byte("3")))
+	must(t, s.tree.Remove("box/k"), remove(s.root, "box/k"), remove(s.root, "box/k"), s.root.Put("box/k", []byte("3")))
 	must(t, s.root.Put("box?lifecycle", rulesOf("<NoncurrentVersionExpiration><NewerNoncurrentVersions>1</NewerNoncurrentVersions></NoncurrentVersionExpiration>")), s.sweepLater())
 	s.history("", "3 - 2")
 }

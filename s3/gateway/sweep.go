@@ -180,6 +180,7 @@ func (s *sweep) oldVersions() error {
 	var newest *metapb.ListedKey // of the present key
 	var rank int                 // of the last entry among its versions
 	var files int                // among the old ones before it. Markers do not count, because tar and editors add one with each overwrite
+	var marked bool              // the entry before is a delete marker
 	var markersDue int64
 	lone := func() []objects.Removal {
 		if newest == nil || newest.Ino != 0 || rank > 0 || newest.Since >= markersDue && !s.rule.RemovesMarkers() || !s.concerns(newest) {
@@ -201,13 +202,15 @@ func (s *sweep) oldVersions() error {
 				if k.Key != newest.GetKey() { // else the listing has begun this key again
 					list = append(list, lone()...)
 				}
-				newest, rank, files = k, 0, 0
+				newest, rank, files, marked = k, 0, 0, k.Ino == 0
 				continue
 			}
 			if rank++; k.Since < due && files >= old.NewerNoncurrentVersions && s.concerns(k) {
 				list = append(list, versionRemoval(k, old.NewerNoncurrentVersions+1))
+			} else if k.Since < due && k.Ino == 0 && marked && s.concerns(k) { // else repeated deletions would pile up for ever
+				list = append(list, versionRemoval(k, 1))
 			}
-			if k.Ino != 0 {
+			if marked = k.Ino == 0; !marked {
 				files++
 			}
 		}
