@@ -122,6 +122,9 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone 
 	list, err := v.Trash(folder, cookie, duty.AnswerEntries)
 	dir, _ := v.GetAttr(folder) // only for a note
 	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}, Layout: uint32(dir.Layout)}
+	if in, _ := v.InodeRow(folder.Real()); in != nil {
+		out.Versioned = in.S3.Versions.Bucket != 0
+	}
 	for _, e := range list {
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
 			var rules meta.FolderRules

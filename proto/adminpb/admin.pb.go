@@ -6983,11 +6983,12 @@ type TrashReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rule          *TrashRule             `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
 	Entries       []*Trashed             `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"`    // of the next page; 0: there is none
-	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`     // missing names that the user may not see: only when and by whom they were removed
-	Removing      [][]byte               `protobuf:"bytes,5,rep,name=removing,proto3" json:"removing,omitempty"` // folders that a job is removing. Their trash comes here when it ends
-	Spans         []*RemovalSpan         `protobuf:"bytes,6,rep,name=spans,proto3" json:"spans,omitempty"`       // of removals in or below the folder, which restores have begun to undo
-	Layout        uint32                 `protobuf:"varint,7,opt,name=layout,proto3" json:"layout,omitempty"`    // of the folder
+	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"`       // of the next page; 0: there is none
+	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`        // missing names that the user may not see: only when and by whom they were removed
+	Removing      [][]byte               `protobuf:"bytes,5,rep,name=removing,proto3" json:"removing,omitempty"`    // folders that a job is removing. Their trash comes here when it ends
+	Spans         []*RemovalSpan         `protobuf:"bytes,6,rep,name=spans,proto3" json:"spans,omitempty"`          // of removals in or below the folder, which restores have begun to undo
+	Layout        uint32                 `protobuf:"varint,7,opt,name=layout,proto3" json:"layout,omitempty"`       // of the folder
+	Versioned     bool                   `protobuf:"varint,8,opt,name=versioned,proto3" json:"versioned,omitempty"` // it is in a bucket with versions, whose files skip the trash
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7069,6 +7070,13 @@ func (x *TrashReply) GetLayout() uint32 {
 		return x.Layout
 	}
 	return 0
+}
+
+func (x *TrashReply) GetVersioned() bool {
+	if x != nil {
+		return x.Versioned
+	}
+	return false
 }
 
 // RemovalSpan is a time in which one user has removed names without a pause.
@@ -8858,7 +8866,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
 	"\rSetTrashReply\"&\n" +
 	"\fTrashRequest\x12\x16\n" +
-	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\x96\x02\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xb4\x02\n" +
 	"\n" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
@@ -8867,7 +8875,8 @@ const file_admin_proto_rawDesc = "" +
 	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\x12\x1a\n" +
 	"\bremoving\x18\x05 \x03(\fR\bremoving\x12/\n" +
 	"\x05spans\x18\x06 \x03(\v2\x19.dfs.admin.v1.RemovalSpanR\x05spans\x12\x16\n" +
-	"\x06layout\x18\a \x01(\rR\x06layout\"\x92\x01\n" +
+	"\x06layout\x18\a \x01(\rR\x06layout\x12\x1c\n" +
+	"\tversioned\x18\b \x01(\bR\tversioned\"\x92\x01\n" +
 	"\vRemovalSpan\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x1f\n" +
 	"\vfirst_nanos\x18\x02 \x01(\x03R\n" +

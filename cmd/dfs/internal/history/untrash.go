@@ -68,6 +68,9 @@ func (g *verbs) restoreTrashed(cmd *cobra.Command, flags untrashing, path, since
 		return err
 	}
 	aside, own, err := u.planKey(cmd.Context())
+	if u.gaps.versioned {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the removed files of a bucket with versions are not in the trash: delete their markers by S3, as with 'mc undo'")
+	}
 	if err == nil && own {
 		if err = g.confirmPlan(cmd, &u, yes); err != nil {
 			return err

@@ -163,12 +163,14 @@ func namesOf(paths []string) *leftout.Names {
 
 // trashGaps is the folders whose trash a command could not read in full.
 type trashGaps struct {
-	removing []string
-	closed   []string // to the user
+	removing  []string
+	closed    []string // to the user
+	versioned bool
 }
 
 // noteRemovals notes the trees that jobs have taken from a folder: one with a name, or all.
 func (gaps *trashGaps) noteRemovals(folder string, page *adminpb.TrashReply, name string) {
+	gaps.versioned = gaps.versioned || page.GetVersioned()
 	for _, tree := range page.GetRemoving() {
 		if name == "" || name == string(tree) {
 			gaps.removing = append(gaps.removing, filepath.Join(folder, string(tree)))
