@@ -6,6 +6,8 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
@@ -126,4 +128,27 @@ func reusesNoFileThatWasOpen(r *rig) {
 	r.sh("rm closed; touch closed; chmod 600 closed; chmod 775 opened")
 	r.run()
 	r.is([]bool{r.stat("closed").Ino == closed, r.stat("opened").Ino == opened}, "[false true]")
+}
+
+func givesAnotherGroupNoRights(r *rig) {
+	r.sh("touch f; chmod 2751 .")
+	top := must(r.fs.MkdirAll(r.Context(), root, r.at(""), 0o750))
+	must(r.fs.SetAttr(r.Context(), root, top.Ino, client.SetAttr{GID: new(uint32(2001))}))
+	r.run(".")
+	r.is([]uint32{r.stat("").Mode & 0o7777, r.stat("").GID}, []uint32{0o710, 2001})
+	must(r.fs.SetAttr(r.Context(), root, top.Ino, client.SetAttr{UID: new(uint32(os.Geteuid())), GID: new(uint32(os.Getegid()))}))
+	r.run()
+	r.is(r.stat("").Mode&0o7777, 0o2710)
+}
+
+func seesStoresBelowAnOverlay(r *rig) {
+	if os.Geteuid() != 0 {
+		r.Skip("mounts need root")
+	}
+	layers := r.TempDir()
+	r.is(unix.Mount("layers", layers, "tmpfs", 0, ""), nil)
+	defer func() { r.is(unix.Unmount(layers, unix.MNT_DETACH), nil) }()
+	r.sh("cd " + layers + "; mkdir l u w; mount -t overlay -o lowerdir=l,upperdir=u,workdir=w overlay $0")
+	defer func() { r.is(unix.Unmount(r.dir, unix.MNT_DETACH), nil) }()
+	seesStoresIntoAMapping(r)
 }

@@ -74,6 +74,7 @@ type job struct {
 	aside   []string // see noteAside: the paths without the escape
 	topless bool     // the source says nothing of its top
 
+	standsIn      bool        // the owner of a private target is meant to differ, in place of the folders above the source
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
 	mixed         bool        // a name that the source lacks has stayed
 	private       bool        // a folder above the source keeps some users out, and none at or above the target does

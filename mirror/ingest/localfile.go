@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -182,12 +183,26 @@ func (f *localFile) armTimes() bool {
 	switch f.e.in.system {
 	case unix.TMPFS_MAGIC, unix.RAMFS_MAGIC, unix.HUGETLBFS_MAGIC:
 		return false
-	case unix.OVERLAYFS_SUPER_MAGIC: // which passes only this call on
-		return again(func() error { return unix.Fdatasync(f.fd) }) == nil
+	case unix.OVERLAYFS_SUPER_MAGIC:
+		return again(func() error { return syncByFiemap(f.fd) }) == nil
 	}
 	return again(func() error {
 		return unix.SyncFileRange(f.fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
 	}) == nil
+}
+
+// syncByFiemap writes a file of an overlay back. Unlike fsync, it reaches the layer of a volatile overlay too, and fails for one in memory.
+func syncByFiemap(fd int) error {
+	const fiemap, flagSync = 0xc020660b, 1
+	query := struct {
+		start, length uint64
+		flags         uint32
+		_             [3]uint32
+	}{start: 0, length: 1, flags: flagSync}
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), fiemap, uintptr(unsafe.Pointer(&query))); errno != 0 {
+		return errno
+	}
+	return nil
 }
 
 // settled reports whether another write would get another ctime. The clock of a file system has ticks of 10 ms, or of seconds.

@@ -213,6 +213,7 @@ func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 // lookAbove decides whether the target must do the work of the closed folders above the source. It gets the owners of the
 // source's top, and of those folders.
 func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
+	j.standsIn = len(closedBy) > 0 && j.top.UID == 0 || len(j.Only) > 0 && len(j.missing) > 0
 	j.private = len(closedBy) > 0 && !j.NewReaders && !j.isClosed(ctx, j.top, owner)
 	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
 		j.keeper = owner
@@ -260,15 +261,27 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 // keepClosed takes from the top the rights that would open a private target.
 func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 	open, own := folder.GateOf(&top.Inode).AdmitsAll(access.Exec), access.Gate{Attr: j.top, ACL: j.topACL}
-	if top.Mode&^j.top.Mode&0o055 != 0 || open && !own.AdmitsAll(access.Exec) {
-		note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
-		if !open && (top.GID != j.top.GID || own.ACL != nil || slices.ContainsFunc(top.Xattrs, tree.Xattr.IsACL)) { // no mode admits just those whom both admit
-			top.Mode, own.ACL = top.Mode&^0o077, nil
+	if top.Mode&^j.top.Mode&0o055 == 0 && (!open || own.AdmitsAll(access.Exec)) {
+		return
+	}
+	note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
+	source := folder.GateOf(&top.Inode)
+	if top.GID != j.top.GID || own.ACL != nil || source.ACL != nil { // the same bits are for other users here
+		for _, right := range []uint32{access.Read, access.Write, access.Exec} {
+			if !open || !source.AdmitsAll(right) {
+				top.Mode &^= right * 0o011
+			}
 		}
-		top.Mode, top.UID, top.GID = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, j.top.GID
-		if top.Xattrs = slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL); own.ACL != nil { // without it, the group would get the rights of the mask
-			top.Xattrs = append(top.Xattrs, tree.Xattr{Name: dfs.XattrAccessACL, Value: own.ACL})
-		}
+	}
+	top.Mode, top.UID, top.Xattrs = top.Mode&(j.top.Mode|^uint32(0o077)), j.top.UID, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
+	if own.ACL != nil && open { // without it, the group would get the rights of the mask
+		top.Xattrs = append(top.Xattrs, tree.Xattr{Name: dfs.XattrAccessACL, Value: own.ACL})
+	}
+	if top.Mode&0o077 != 0 && top.GID != j.top.GID { // else new files would give this group what the source's has
+		top.GID, top.Mode = j.top.GID, top.Mode&^unix.S_ISGID
+	}
+	if !j.standsIn && (top.UID != source.UID || top.GID != source.GID) {
+		top.lacks = append(top.lacks, fmt.Errorf("its owner %d:%d, since the target is private to others: use chown, and run this again", source.UID, source.GID))
 	}
 }
 
