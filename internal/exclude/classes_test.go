@@ -3,7 +3,10 @@ package exclude
 import "testing"
 
 func TestClassesMeanWhatTheyDoInAShell(t *testing.T) {
-	for pattern, names := range map[string][2]string{"[!k]*": {"other", "keep"}, "[^k]*": {"other", "keep"}, `\[!k]`: {"[!k]", "o"}, "[a!][!a]": {"!b", "aa"}} {
+	for pattern, names := range map[string][2]string{
+		"*[._-]bak": {"a-bak", "abak"}, "[]a]1": {"]1", "b1"}, "[!-a]": {"b", "-"},
+		"[!k]*": {"other", "keep"}, "[^k]*": {"other", "keep"}, `\[!k]`: {"[!k]", "o"}, "[a!][!a]": {"!b", "aa"},
+	} {
 		if p, err := Parse([]string{pattern}); err != nil || !Matches(p, "/"+names[0]) || Matches(p, "/"+names[1]) {
 			t.Errorf("%s has become %q, %v", pattern, p, err)
 		}

@@ -36,20 +36,25 @@ func Parse(texts []string) (patterns [][]byte, err error) {
 }
 
 // withGoClasses rewrites the shell's [!a] as [^a]. path.Match would take its "!" for a member, and [:digit:] for seven.
+// It also escapes the members that need that only there: "]" as the first one, and "-" as the first or last one.
 func withGoClasses(pattern string) (string, error) {
-	b, inClass := []byte(pattern), false
+	b, first := []byte(pattern), 0 // the place of the first member of an open class
 	for i := 0; i < len(b)-1; i++ {
-		switch {
+		switch inClass := first > 0; {
 		case b[i] == '\\':
 			i++
 		case b[i] == '[' && inClass && strings.IndexByte(":.=", b[i+1]) >= 0:
 			return "", fmt.Errorf("cannot exclude %q: write a class as a range, such as [0-9]", pattern)
 		case b[i] == '[' && !inClass:
-			if inClass = true; b[i+1] == '!' {
-				b[i+1] = '^'
+			if first = i + 1; b[first] == '!' || b[first] == '^' {
+				b[first] = '^'
+				first++
 			}
+		case inClass && (b[i] == ']' && i == first || b[i] == '-' && (i == first || b[i+1] == ']')):
+			b = slices.Insert(b, i, '\\')
+			i++
 		case b[i] == ']':
-			inClass = false
+			first = 0
 		}
 	}
 	return string(b), nil

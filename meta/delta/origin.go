@@ -36,7 +36,8 @@ func (w *walker) findOrigin(c *mirrorpb.Change, f *folder, e *entry, was, in *ro
 			return nil, err
 		}
 		// What was left out below the old path is wanted below the new one, or the reverse.
-		if base != "" && (exclude.Below(w.req.Exclude, base) || exclude.Below(w.req.Exclude, "/"+strings.Join(f.names(e.name), "/"))) {
+		hasExcluded := func(dir string) bool { return exclude.Below(w.req.Exclude, dir) || exclude.Below(w.baseLacks(), dir) }
+		if base != "" && (hasExcluded(base) || hasExcluded("/"+strings.Join(f.names(e.name), "/"))) {
 			return nil, nil
 		}
 	}
@@ -74,7 +75,7 @@ func (w *walker) pickFormer(v, other meta.View, in, twin *row.Inode) (at named, 
 		n := names[i]
 		dir, dirErr := w.pathOf(v, n.Folder)
 		there, thereErr := namesAt(other, n.Backlink)
-		if err = cmp.Or(dirErr, thereErr); dir == "" || isUploads(n.name, in) || exclude.Matches(w.req.Exclude, dir+n.name) {
+		if err = cmp.Or(dirErr, thereErr); dir == "" || isUploads(n.name, in) || exclude.Matches(w.baseLacks(), dir+n.name) {
 			continue
 		}
 		if in.IsDir() || !slices.ContainsFunc(there, func(d row.Dentry) bool { return d.Name == n.name && d.Ino == in.Ino }) {
@@ -112,7 +113,7 @@ func (w *walker) pathOf(v meta.View, ino dfs.Ino) (path string, err error) {
 	}
 	var b strings.Builder
 	for _, name := range slices.Backward(names) {
-		if b.WriteString("/" + name); exclude.Matches(w.req.Exclude, b.String()) {
+		if b.WriteString("/" + name); exclude.Matches(w.baseLacks(), b.String()) {
 			return "", nil
 		}
 	}

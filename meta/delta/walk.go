@@ -153,7 +153,7 @@ func (w *walker) entries(f *folder, from uint64) (list []entry, next uint64, err
 			}
 			return err
 		}
-		if f.was != nil && w.guide != nil && !w.shiftsPolicies(f) {
+		if f.was != nil && w.guide != nil && w.req.FromExclude == nil && !w.shiftsPolicies(f) {
 			i, _ := slices.BinarySearch(w.guide[ino], from)
 			hashes := w.guide[ino][i:]
 			if len(hashes) > namesAtOnce {
@@ -206,10 +206,25 @@ func (w *walker) isOpen(v meta.View, dir *row.Inode) (bool, error) {
 	return err == nil, meta.FailureOf(err)
 }
 
+// baseLacks returns the patterns of the names that the first snapshot does not count as having.
+func (w *walker) baseLacks() [][]byte {
+	if w.req.FromExclude != nil {
+		return w.req.FromExclude.List
+	}
+	return w.req.Exclude
+}
+
 // visit compares one name. With below or off, an earlier page has begun to.
 func (w *walker) visit(f *folder, e *entry, below [][]byte, off uint64) error {
-	if len(w.req.Exclude) > 0 && exclude.Matches(w.req.Exclude, "/"+strings.Join(f.names(e.name), "/")) {
-		return nil
+	if len(w.req.Exclude)+len(w.baseLacks()) > 0 {
+		// A folder that a pattern with a path concerns has not moved: see findOrigin.
+		at := "/" + strings.Join(f.names(e.name), "/")
+		if exclude.Matches(w.baseLacks(), at) {
+			e.was = row.Dentry{}
+		}
+		if exclude.Matches(w.req.Exclude, at) {
+			e.is = row.Dentry{}
+		}
 	}
 	c, was, in, err := w.compare(f, e)
 	switch begun := below != nil || off > 0; {

@@ -25,7 +25,7 @@ import (
 
 // Bounds of a plan.
 const (
-	planBytesMax = 11 << 10 // with its secrets for two authorities. The state needs the rest of an entry
+	planBytesMax = 10 << 10 // with its secrets for two authorities. The state needs the rest of an entry
 	everyMax     = 366 * day
 	historyMax   = meta.AreaSnapshotsMax - 50
 	day          = 24 * time.Hour

@@ -91,7 +91,7 @@ func (l *Leader) flushFor(ctx context.Context, cred dfs.Cred, folder dfs.Ino) er
 }
 
 func (d *deltas) page(ctx context.Context, who delta.Caller, req *mirrorpb.DeltaRequest, limits delta.Limits) (reply *mirrorpb.DeltaReply, err error) {
-	if exclude.Check(req.Exclude) != nil || dfs.Ino(req.Top).IsHidden() {
+	if exclude.Check(req.Exclude) != nil || exclude.Check(req.FromExclude.GetList()) != nil || dfs.Ino(req.Top).IsHidden() {
 		return nil, dfs.EINVAL
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -108,8 +108,8 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	if parent == nil || r.from == 0 {
 		parent, r.from = nil, 0
 	}
-	d, err := w.home.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
-	same := parent != nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove && parent.Above() == r.GatesAbove &&
+	d, err := w.changes(ctx, r)
+	same := parent != nil && w.formerPatterns() == nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove && parent.Above() == r.GatesAbove &&
 		slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
 	if r.backup = w.state.Backup; err != nil {
 		return err

@@ -65,7 +65,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 	} else if !exists {
 		r.from = 0
 	}
-	d, err := w.source.delta(ctx, r.Origin.Folder, r.from, r.to.Number, w.copy.Plan.Exclude)
+	d, err := w.changes(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 			}
 			interrupted = false
 		}
-		if d.Empty() {
+		if d.Empty() && w.formerPatterns() == nil { // else a snapshot of its own shows from when the patterns hold
 			return nil
 		}
 		if !d.Based() {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -31,9 +32,14 @@ func (s *testSite) shows(at string) bool {
 }
 
 func (s *testSite) replan(id uint64, change func(*mirrorpb.Plan)) {
-	plan := s.await(id, "mirror", (*mirrorpb.Copy).NeedsWorker).Plan
-	change(plan)
-	must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: mirrorpb.Copy_MIRROR, Folder: s.top, Plan: plan}))
+	c := s.await(id, "copy", (*mirrorpb.Copy).NeedsWorker)
+	change(c.Plan)
+	must(call(s.Context(), s.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: c.Kind, Folder: s.top, Plan: c.Plan}))
+}
+
+// withoutABase makes the next round go without its base.
+func withoutABase(p *mirrorpb.Plan) {
+	p.Exclude = [][]byte{bytes.Repeat([]byte("x"), patternBytesMax+1)}
 }
 
 func TestHalfARoundShowsNoSecret(t *testing.T) {
@@ -79,7 +85,7 @@ func TestLaterChmodProtectsAMirrorAndItsPast(t *testing.T) {
 		before := target.shows(old)
 		check(source.fs.Rename(ctx, root, top, "d", top, "e", 0))
 		source.chmod("/top/e", 0o700)
-		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.replan(id, withoutABase)
 		target.now(id)
 		if time.Sleep(5 * time.Second); !before || target.shows(old) {
 			t.Errorf("readable before a full round: %v, and afterwards: %v", before, target.shows(old))
@@ -142,7 +148,7 @@ func TestRoundWithoutABaseAsksBeforeItFillsAGrantedFolder(t *testing.T) {
 		}))
 		source.write("tenant/f", 1)
 		target.now(id)
-		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.replan(id, withoutABase)
 		target.fails(id, `such as "/tenant"`)
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.has(target.now(id).Snapshot, source.tree(0))
@@ -172,7 +178,7 @@ func TestRoundWithoutABaseReusesNoInodeForAnother(t *testing.T) {
 		check(source.fs.Rename(ctx, root, top, "twin", top, "other", dfs.RenameExchange))
 		source.write("same/new", 1)
 		check(source.edit("same/f", 6, "s"))
-		target.replan(id, func(p *mirrorpb.Plan) { p.Exclude = [][]byte{[]byte("none")} })
+		target.replan(id, withoutABase)
 		target.has(target.now(id).Snapshot, source.tree(0))
 		for name, ino := range held {
 			if reused := must(target.fs.Lstat(ctx, "/top/"+name)).Ino == ino; reused != strings.HasPrefix(name, "same") {

@@ -23,9 +23,10 @@ import (
 )
 
 const (
-	triesMax     = 3 // of a round that gets no further. Then the fault may be in its snapshot, and mended in a newer one
-	advanceEvery = time.Minute
-	sparedMax    = 40 // the leader leaves room for 50 snapshots beside those of the plan
+	triesMax        = 3 // of a round that gets no further. Then the fault may be in its snapshot, and mended in a newer one
+	advanceEvery    = time.Minute
+	patternBytesMax = 1 << 10 // that fit into the state beside the plan
+	sparedMax       = 40      // the leader leaves room for 50 snapshots beside those of the plan
 )
 
 // round is one try to bring a copy up to a snapshot of its source.
@@ -73,6 +74,27 @@ func hash(text string) []byte {
 func hashOfPatterns(patterns [][]byte) []byte { return hash(fmt.Sprintf("%q", patterns)) }
 
 func (w *worker) excluded() []byte { return hashOfPatterns(w.copy.Plan.Exclude) }
+
+func (w *worker) hasShortPatterns() bool {
+	return len(slices.Concat(w.copy.Plan.Exclude...)) <= patternBytesMax
+}
+
+// formerPatterns returns what the copy leaves out, if an admin has changed that since; nil if it is the same or unknown.
+// A former source's own snapshot has more than its mirror got.
+func (w *worker) formerPatterns() *mirrorpb.Patterns {
+	s := w.state
+	if bytes.Equal(s.Excluded, w.excluded()) || !bytes.Equal(s.Excluded, hashOfPatterns(s.Patterns)) || s.Replaces != 0 || !w.hasShortPatterns() {
+		return nil
+	}
+	return &mirrorpb.Patterns{List: s.Patterns}
+}
+
+// changes returns what a round has to copy.
+func (w *worker) changes(ctx context.Context, r *round) (*snapshot.Delta, error) {
+	return snapshot.OpenRequest(ctx, w.source.page, &mirrorpb.DeltaRequest{
+		Top: r.Origin.Folder, From: r.from, To: r.to.Number, Exclude: w.copy.Plan.Exclude, FromExclude: w.formerPatterns(),
+	})
+}
 
 // incomplete says why the copy may lack files of its base; empty if it does not.
 func (w *worker) incomplete() string {
@@ -210,7 +232,7 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 		w.stop(cmp.Or(w.save(ctx), errors.New("its cache may hide bytes that the cluster has lost")))
 		return ctx.Err()
 	}
-	if !s.Doubted && bytes.Equal(s.Excluded, w.excluded()) {
+	if !s.Doubted && (bytes.Equal(s.Excluded, w.excluded()) || w.formerPatterns() != nil) {
 		r.from = s.Base.GetNumber()
 	}
 	if half := s.Round; half != nil && half.Tries < triesMax && slices.Contains(r.Kept, half.To.Number) {
@@ -313,6 +335,9 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
+	if s.Patterns = nil; w.hasShortPatterns() {
+		s.Patterns = w.copy.Plan.Exclude
+	}
 	s.Undone, s.Versioned = nil, len(settings.LostVersions(r.Settings, "/")) > 0
 	if s.Size = max(s.Size+r.grown, 0); r.from == 0 {
 		s.Size = int64(s.Last.GetBytes())

@@ -49,9 +49,11 @@ func (s *site) blame(err error) error {
 }
 
 func (s *site) delta(ctx context.Context, top, from, to uint64, exclude [][]byte) (*snapshot.Delta, error) {
-	return snapshot.Open(ctx, func(ctx context.Context, req *mirrorpb.DeltaRequest) (*mirrorpb.DeltaReply, error) {
-		return call(ctx, s, mirrorpb.MirrorsClient.Delta, req)
-	}, top, from, to, exclude)
+	return snapshot.Open(ctx, s.page, top, from, to, exclude)
+}
+
+func (s *site) page(ctx context.Context, req *mirrorpb.DeltaRequest) (*mirrorpb.DeltaReply, error) {
+	return call(ctx, s, mirrorpb.MirrorsClient.Delta, req)
 }
 
 // topIn returns the number under which a client finds a folder in a snapshot.

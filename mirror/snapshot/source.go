@@ -41,8 +41,13 @@ type Delta struct {
 }
 
 // Open begins to read what differs below top between two snapshots. from may be 0.
-func Open(ctx context.Context, pages Pages, top, from, to uint64, exclude [][]byte) (d *Delta, err error) {
-	d = &Delta{pages: pages, req: &mirrorpb.DeltaRequest{Top: top, From: from, To: to, Exclude: exclude, Content: true}}
+func Open(ctx context.Context, pages Pages, top, from, to uint64, exclude [][]byte) (*Delta, error) {
+	return OpenRequest(ctx, pages, &mirrorpb.DeltaRequest{Top: top, From: from, To: to, Exclude: exclude})
+}
+
+// OpenRequest is Open for any request, which it keeps.
+func OpenRequest(ctx context.Context, pages Pages, req *mirrorpb.DeltaRequest) (d *Delta, err error) {
+	d, req.Content = &Delta{pages: pages, req: req}, true
 	if d.first, err = pages(ctx, d.req); err == nil && (len(d.first.Changes) == 0 || !d.Top().InSnapshot()) {
 		err = errImpossible
 	}

@@ -81,7 +81,7 @@ func (x Change_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Kind.Descriptor instead.
 func (Change_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{4, 0}
 }
 
 type Change_Origin int32
@@ -133,7 +133,7 @@ func (x Change_Origin) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Origin.Descriptor instead.
 func (Change_Origin) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{4, 1}
 }
 
 type Change_Part int32
@@ -200,7 +200,7 @@ func (x Change_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Part.Descriptor instead.
 func (Change_Part) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{4, 2}
 }
 
 type Copy_Kind int32
@@ -255,7 +255,7 @@ func (x Copy_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Copy_Kind.Descriptor instead.
 func (Copy_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{8, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{9, 0}
 }
 
 type Copy_Fence int32
@@ -304,7 +304,7 @@ func (x Copy_Fence) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Copy_Fence.Descriptor instead.
 func (Copy_Fence) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{8, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{9, 1}
 }
 
 // Question is what an error asks of the admin. An ACCEPT answers only that.
@@ -366,7 +366,7 @@ func (x State_Question) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use State_Question.Descriptor instead.
 func (State_Question) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{12, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type ControlRequest_Verb int32
@@ -433,7 +433,7 @@ func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlRequest_Verb.Descriptor instead.
 func (ControlRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{26, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{27, 0}
 }
 
 type DeltaRequest struct {
@@ -442,11 +442,12 @@ type DeltaRequest struct {
 	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // a snapshot; 0: nothing, so all is new
 	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`     // it may be the older one
 	After         *Cursor                `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	Exclude       [][]byte               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`                    // patterns of names, or with "/" first, paths below the top
-	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"`                   // with targets, xattrs, data and extents
-	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`                     // with the changed ranges; content has them too
-	InMirror      bool                   `protobuf:"varint,8,opt,name=in_mirror,json=inMirror,proto3" json:"in_mirror,omitempty"` // by a mount: no changes, but EBUSY if the top is in a mirror
-	Flush         bool                   `protobuf:"varint,9,opt,name=flush,proto3" json:"flush,omitempty"`                       // by root: no changes, but EBUSY if a mount that sees the top does not write back
+	Exclude       [][]byte               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`                             // patterns of names, or with "/" first, paths below the top
+	Content       bool                   `protobuf:"varint,6,opt,name=content,proto3" json:"content,omitempty"`                            // with targets, xattrs, data and extents
+	Ranges        bool                   `protobuf:"varint,7,opt,name=ranges,proto3" json:"ranges,omitempty"`                              // with the changed ranges; content has them too
+	InMirror      bool                   `protobuf:"varint,8,opt,name=in_mirror,json=inMirror,proto3" json:"in_mirror,omitempty"`          // by a mount: no changes, but EBUSY if the top is in a mirror
+	Flush         bool                   `protobuf:"varint,9,opt,name=flush,proto3" json:"flush,omitempty"`                                // by root: no changes, but EBUSY if a mount that sees the top does not write back
+	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -544,6 +545,57 @@ func (x *DeltaRequest) GetFlush() bool {
 	return false
 }
 
+func (x *DeltaRequest) GetFromExclude() *Patterns {
+	if x != nil {
+		return x.FromExclude
+	}
+	return nil
+}
+
+type Patterns struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          [][]byte               `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Patterns) Reset() {
+	*x = Patterns{}
+	mi := &file_mirror_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Patterns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Patterns) ProtoMessage() {}
+
+func (x *Patterns) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Patterns.ProtoReflect.Descriptor instead.
+func (*Patterns) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Patterns) GetList() [][]byte {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
 // Cursor says where a page begins. It holds at any master, for as long as both snapshots exist.
 type Cursor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -555,7 +607,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_mirror_proto_msgTypes[1]
+	mi := &file_mirror_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +619,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[1]
+	mi := &file_mirror_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +632,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{1}
+	return file_mirror_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Cursor) GetNames() [][]byte {
@@ -610,7 +662,7 @@ type DeltaReply struct {
 
 func (x *DeltaReply) Reset() {
 	*x = DeltaReply{}
-	mi := &file_mirror_proto_msgTypes[2]
+	mi := &file_mirror_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +674,7 @@ func (x *DeltaReply) String() string {
 func (*DeltaReply) ProtoMessage() {}
 
 func (x *DeltaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[2]
+	mi := &file_mirror_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +687,7 @@ func (x *DeltaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeltaReply.ProtoReflect.Descriptor instead.
 func (*DeltaReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{2}
+	return file_mirror_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DeltaReply) GetChanges() []*Change {
@@ -706,7 +758,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_mirror_proto_msgTypes[3]
+	mi := &file_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +770,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[3]
+	mi := &file_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +783,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3}
+	return file_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Change) GetKind() Change_Kind {
@@ -913,7 +965,7 @@ type Xattr struct {
 
 func (x *Xattr) Reset() {
 	*x = Xattr{}
-	mi := &file_mirror_proto_msgTypes[4]
+	mi := &file_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +977,7 @@ func (x *Xattr) String() string {
 func (*Xattr) ProtoMessage() {}
 
 func (x *Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[4]
+	mi := &file_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +990,7 @@ func (x *Xattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Xattr.ProtoReflect.Descriptor instead.
 func (*Xattr) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{4}
+	return file_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Xattr) GetName() []byte {
@@ -976,7 +1028,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_mirror_proto_msgTypes[5]
+	mi := &file_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1040,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[5]
+	mi := &file_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1053,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{5}
+	return file_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Extent) GetOff() uint64 {
@@ -1058,7 +1110,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_mirror_proto_msgTypes[6]
+	mi := &file_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1122,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[6]
+	mi := &file_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1135,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{6}
+	return file_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Origin) GetCluster() uint64 {
@@ -1121,7 +1173,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_mirror_proto_msgTypes[7]
+	mi := &file_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1185,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[7]
+	mi := &file_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1198,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{7}
+	return file_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -1222,7 +1274,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_mirror_proto_msgTypes[8]
+	mi := &file_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1286,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[8]
+	mi := &file_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1299,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{8}
+	return file_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Copy) GetId() uint64 {
@@ -1423,7 +1475,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_mirror_proto_msgTypes[9]
+	mi := &file_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1487,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[9]
+	mi := &file_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1500,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{9}
+	return file_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Plan) GetPlace() string {
@@ -1540,7 +1592,7 @@ type Secrets struct {
 
 func (x *Secrets) Reset() {
 	*x = Secrets{}
-	mi := &file_mirror_proto_msgTypes[10]
+	mi := &file_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1604,7 @@ func (x *Secrets) String() string {
 func (*Secrets) ProtoMessage() {}
 
 func (x *Secrets) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[10]
+	mi := &file_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1617,7 @@ func (x *Secrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secrets.ProtoReflect.Descriptor instead.
 func (*Secrets) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{10}
+	return file_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Secrets) GetPassword() []byte {
@@ -1610,7 +1662,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_mirror_proto_msgTypes[11]
+	mi := &file_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1674,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[11]
+	mi := &file_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1687,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{11}
+	return file_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Orders) GetRounds() uint64 {
@@ -1709,6 +1761,7 @@ type State struct {
 	Unheld        string                 `protobuf:"bytes,33,opt,name=unheld,proto3" json:"unheld,omitempty"`                                        // of a mirror: a storage policy that a folder has not got. It stays until an ACCEPT
 	Versioned     bool                   `protobuf:"varint,34,opt,name=versioned,proto3" json:"versioned,omitempty"`                                 // the source has folders with versioning
 	Undone        *Pair                  `protobuf:"bytes,35,opt,name=undone,proto3" json:"undone,omitempty"`                                        // the last round before a promotion went back. It only shows which inodes are the same
+	Patterns      [][]byte               `protobuf:"bytes,36,rep,name=patterns,proto3" json:"patterns,omitempty"`                                    // those of excluded, if they are short
 	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1716,7 +1769,7 @@ type State struct {
 
 func (x *State) Reset() {
 	*x = State{}
-	mi := &file_mirror_proto_msgTypes[12]
+	mi := &file_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1781,7 @@ func (x *State) String() string {
 func (*State) ProtoMessage() {}
 
 func (x *State) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[12]
+	mi := &file_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1794,7 @@ func (x *State) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use State.ProtoReflect.Descriptor instead.
 func (*State) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{12}
+	return file_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *State) GetOrigin() *Origin {
@@ -1975,6 +2028,13 @@ func (x *State) GetUndone() *Pair {
 	return nil
 }
 
+func (x *State) GetPatterns() [][]byte {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
 func (x *State) GetMayOpen() bool {
 	if x != nil {
 		return x.MayOpen
@@ -1993,7 +2053,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2065,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2078,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{13}
+	return file_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Pair) GetSource() uint64 {
@@ -2050,7 +2110,7 @@ type Round struct {
 
 func (x *Round) Reset() {
 	*x = Round{}
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2122,7 @@ func (x *Round) String() string {
 func (*Round) ProtoMessage() {}
 
 func (x *Round) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2135,7 @@ func (x *Round) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Round.ProtoReflect.Descriptor instead.
 func (*Round) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{14}
+	return file_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Round) GetTo() *Snapshot {
@@ -2141,7 +2201,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2213,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2226,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{15}
+	return file_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Progress) GetStep() string {
@@ -2233,7 +2293,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2305,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2318,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{16}
+	return file_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HoldRequest) GetCopy() uint64 {
@@ -2369,7 +2429,7 @@ type GrantsRequest struct {
 
 func (x *GrantsRequest) Reset() {
 	*x = GrantsRequest{}
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2441,7 @@ func (x *GrantsRequest) String() string {
 func (*GrantsRequest) ProtoMessage() {}
 
 func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2454,7 @@ func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
 func (*GrantsRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17}
+	return file_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GrantsRequest) GetTop() uint64 {
@@ -2424,7 +2484,7 @@ type GrantsReply struct {
 
 func (x *GrantsReply) Reset() {
 	*x = GrantsReply{}
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2496,7 @@ func (x *GrantsReply) String() string {
 func (*GrantsReply) ProtoMessage() {}
 
 func (x *GrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2509,7 @@ func (x *GrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsReply.ProtoReflect.Descriptor instead.
 func (*GrantsReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{18}
+	return file_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GrantsReply) GetFolders() []uint64 {
@@ -2499,7 +2559,7 @@ type InheritRequest struct {
 
 func (x *InheritRequest) Reset() {
 	*x = InheritRequest{}
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2571,7 @@ func (x *InheritRequest) String() string {
 func (*InheritRequest) ProtoMessage() {}
 
 func (x *InheritRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2584,7 @@ func (x *InheritRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritRequest.ProtoReflect.Descriptor instead.
 func (*InheritRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19}
+	return file_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InheritRequest) GetFolder() uint64 {
@@ -2563,7 +2623,7 @@ type InheritReply struct {
 
 func (x *InheritReply) Reset() {
 	*x = InheritReply{}
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2635,7 @@ func (x *InheritReply) String() string {
 func (*InheritReply) ProtoMessage() {}
 
 func (x *InheritReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2648,7 @@ func (x *InheritReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritReply.ProtoReflect.Descriptor instead.
 func (*InheritReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{20}
+	return file_mirror_proto_rawDescGZIP(), []int{21}
 }
 
 type HoldReply struct {
@@ -2613,7 +2673,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2685,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2698,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21}
+	return file_mirror_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HoldReply) GetOrigin() *Origin {
@@ -2760,7 +2820,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +2832,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +2845,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22}
+	return file_mirror_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Settings) GetQuotas() []*Settings_Quota {
@@ -2882,7 +2942,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +2954,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +2967,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23}
+	return file_mirror_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListRequest) GetAfter() uint64 {
@@ -2936,7 +2996,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2948,7 +3008,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2961,7 +3021,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{24}
+	return file_mirror_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListReply) GetCopies() []*Copy {
@@ -3005,7 +3065,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3077,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3090,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{25}
+	return file_mirror_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddRequest) GetKind() Copy_Kind {
@@ -3080,7 +3140,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3152,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3165,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{26}
+	return file_mirror_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ControlRequest) GetCopy() uint64 {
@@ -3146,7 +3206,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3218,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3231,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{27}
+	return file_mirror_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClaimRequest) GetCopy() uint64 {
@@ -3199,7 +3259,7 @@ type ClaimReply struct {
 
 func (x *ClaimReply) Reset() {
 	*x = ClaimReply{}
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3271,7 @@ func (x *ClaimReply) String() string {
 func (*ClaimReply) ProtoMessage() {}
 
 func (x *ClaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3284,7 @@ func (x *ClaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimReply.ProtoReflect.Descriptor instead.
 func (*ClaimReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{28}
+	return file_mirror_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClaimReply) GetCopy() *Copy {
@@ -3265,7 +3325,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3337,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3350,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{29}
+	return file_mirror_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReportRequest) GetCopy() uint64 {
@@ -3372,7 +3432,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3444,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[31]
+	mi := &file_mirror_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3457,7 @@ func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Quota.ProtoReflect.Descriptor instead.
 func (*Settings_Quota) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 0}
 }
 
 func (x *Settings_Quota) GetKind() uint32 {
@@ -3467,7 +3527,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3539,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3552,7 @@ func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Trash.ProtoReflect.Descriptor instead.
 func (*Settings_Trash) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 1}
 }
 
 func (x *Settings_Trash) GetPath() []byte {
@@ -3529,7 +3589,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3601,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3614,7 @@ func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Schedule.ProtoReflect.Descriptor instead.
 func (*Settings_Schedule) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 2}
 }
 
 func (x *Settings_Schedule) GetPath() []byte {
@@ -3602,7 +3662,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3674,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3687,7 @@ func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_HistoryLimit.ProtoReflect.Descriptor instead.
 func (*Settings_HistoryLimit) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 3}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 3}
 }
 
 func (x *Settings_HistoryLimit) GetPath() []byte {
@@ -3654,7 +3714,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3726,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3739,7 @@ func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Bucket.ProtoReflect.Descriptor instead.
 func (*Settings_Bucket) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 4}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 4}
 }
 
 func (x *Settings_Bucket) GetPath() []byte {
@@ -3707,7 +3767,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3779,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3792,7 @@ func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
 func (*Settings_Aging) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22, 5}
+	return file_mirror_proto_rawDescGZIP(), []int{23, 5}
 }
 
 func (x *Settings_Aging) GetPath() []byte {
@@ -3760,7 +3820,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xf0\x01\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xac\x02\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3770,7 +3830,11 @@ const file_mirror_proto_rawDesc = "" +
 	"\acontent\x18\x06 \x01(\bR\acontent\x12\x16\n" +
 	"\x06ranges\x18\a \x01(\bR\x06ranges\x12\x1b\n" +
 	"\tin_mirror\x18\b \x01(\bR\binMirror\x12\x14\n" +
-	"\x05flush\x18\t \x01(\bR\x05flush\"0\n" +
+	"\x05flush\x18\t \x01(\bR\x05flush\x12:\n" +
+	"\ffrom_exclude\x18\n" +
+	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\"\x1e\n" +
+	"\bPatterns\x12\x12\n" +
+	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +
@@ -3931,7 +3995,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xca\t\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xe6\t\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -3971,7 +4035,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\bquestion\x18  \x01(\x0e2\x1d.dfs.mirror.v1.State.QuestionR\bquestion\x12\x16\n" +
 	"\x06unheld\x18! \x01(\tR\x06unheld\x12\x1c\n" +
 	"\tversioned\x18\" \x01(\bR\tversioned\x12+\n" +
-	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x19\n" +
+	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x1a\n" +
+	"\bpatterns\x18$ \x03(\fR\bpatterns\x12\x19\n" +
 	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"^\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
@@ -4187,7 +4252,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -4197,114 +4262,116 @@ var file_mirror_proto_goTypes = []any{
 	(State_Question)(0),           // 5: dfs.mirror.v1.State.Question
 	(ControlRequest_Verb)(0),      // 6: dfs.mirror.v1.ControlRequest.Verb
 	(*DeltaRequest)(nil),          // 7: dfs.mirror.v1.DeltaRequest
-	(*Cursor)(nil),                // 8: dfs.mirror.v1.Cursor
-	(*DeltaReply)(nil),            // 9: dfs.mirror.v1.DeltaReply
-	(*Change)(nil),                // 10: dfs.mirror.v1.Change
-	(*Xattr)(nil),                 // 11: dfs.mirror.v1.Xattr
-	(*Extent)(nil),                // 12: dfs.mirror.v1.Extent
-	(*Origin)(nil),                // 13: dfs.mirror.v1.Origin
-	(*Snapshot)(nil),              // 14: dfs.mirror.v1.Snapshot
-	(*Copy)(nil),                  // 15: dfs.mirror.v1.Copy
-	(*Plan)(nil),                  // 16: dfs.mirror.v1.Plan
-	(*Secrets)(nil),               // 17: dfs.mirror.v1.Secrets
-	(*Orders)(nil),                // 18: dfs.mirror.v1.Orders
-	(*State)(nil),                 // 19: dfs.mirror.v1.State
-	(*Pair)(nil),                  // 20: dfs.mirror.v1.Pair
-	(*Round)(nil),                 // 21: dfs.mirror.v1.Round
-	(*Progress)(nil),              // 22: dfs.mirror.v1.Progress
-	(*HoldRequest)(nil),           // 23: dfs.mirror.v1.HoldRequest
-	(*GrantsRequest)(nil),         // 24: dfs.mirror.v1.GrantsRequest
-	(*GrantsReply)(nil),           // 25: dfs.mirror.v1.GrantsReply
-	(*InheritRequest)(nil),        // 26: dfs.mirror.v1.InheritRequest
-	(*InheritReply)(nil),          // 27: dfs.mirror.v1.InheritReply
-	(*HoldReply)(nil),             // 28: dfs.mirror.v1.HoldReply
-	(*Settings)(nil),              // 29: dfs.mirror.v1.Settings
-	(*ListRequest)(nil),           // 30: dfs.mirror.v1.ListRequest
-	(*ListReply)(nil),             // 31: dfs.mirror.v1.ListReply
-	(*AddRequest)(nil),            // 32: dfs.mirror.v1.AddRequest
-	(*ControlRequest)(nil),        // 33: dfs.mirror.v1.ControlRequest
-	(*ClaimRequest)(nil),          // 34: dfs.mirror.v1.ClaimRequest
-	(*ClaimReply)(nil),            // 35: dfs.mirror.v1.ClaimReply
-	(*ReportRequest)(nil),         // 36: dfs.mirror.v1.ReportRequest
-	nil,                           // 37: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 38: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 39: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 40: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 41: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 42: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 43: dfs.mirror.v1.Settings.Aging
+	(*Patterns)(nil),              // 8: dfs.mirror.v1.Patterns
+	(*Cursor)(nil),                // 9: dfs.mirror.v1.Cursor
+	(*DeltaReply)(nil),            // 10: dfs.mirror.v1.DeltaReply
+	(*Change)(nil),                // 11: dfs.mirror.v1.Change
+	(*Xattr)(nil),                 // 12: dfs.mirror.v1.Xattr
+	(*Extent)(nil),                // 13: dfs.mirror.v1.Extent
+	(*Origin)(nil),                // 14: dfs.mirror.v1.Origin
+	(*Snapshot)(nil),              // 15: dfs.mirror.v1.Snapshot
+	(*Copy)(nil),                  // 16: dfs.mirror.v1.Copy
+	(*Plan)(nil),                  // 17: dfs.mirror.v1.Plan
+	(*Secrets)(nil),               // 18: dfs.mirror.v1.Secrets
+	(*Orders)(nil),                // 19: dfs.mirror.v1.Orders
+	(*State)(nil),                 // 20: dfs.mirror.v1.State
+	(*Pair)(nil),                  // 21: dfs.mirror.v1.Pair
+	(*Round)(nil),                 // 22: dfs.mirror.v1.Round
+	(*Progress)(nil),              // 23: dfs.mirror.v1.Progress
+	(*HoldRequest)(nil),           // 24: dfs.mirror.v1.HoldRequest
+	(*GrantsRequest)(nil),         // 25: dfs.mirror.v1.GrantsRequest
+	(*GrantsReply)(nil),           // 26: dfs.mirror.v1.GrantsReply
+	(*InheritRequest)(nil),        // 27: dfs.mirror.v1.InheritRequest
+	(*InheritReply)(nil),          // 28: dfs.mirror.v1.InheritReply
+	(*HoldReply)(nil),             // 29: dfs.mirror.v1.HoldReply
+	(*Settings)(nil),              // 30: dfs.mirror.v1.Settings
+	(*ListRequest)(nil),           // 31: dfs.mirror.v1.ListRequest
+	(*ListReply)(nil),             // 32: dfs.mirror.v1.ListReply
+	(*AddRequest)(nil),            // 33: dfs.mirror.v1.AddRequest
+	(*ControlRequest)(nil),        // 34: dfs.mirror.v1.ControlRequest
+	(*ClaimRequest)(nil),          // 35: dfs.mirror.v1.ClaimRequest
+	(*ClaimReply)(nil),            // 36: dfs.mirror.v1.ClaimReply
+	(*ReportRequest)(nil),         // 37: dfs.mirror.v1.ReportRequest
+	nil,                           // 38: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 39: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 40: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 41: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 42: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 43: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 44: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
-	8,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
-	10, // 1: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
-	8,  // 2: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
-	0,  // 3: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
-	1,  // 4: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
-	11, // 5: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
-	12, // 6: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
-	3,  // 7: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	16, // 8: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
-	4,  // 9: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
-	18, // 10: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
-	19, // 11: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	37, // 12: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
-	22, // 13: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
-	13, // 14: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
-	13, // 15: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
-	14, // 16: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	21, // 17: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
-	18, // 18: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
-	18, // 19: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	22, // 20: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
-	5,  // 21: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
-	20, // 22: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
-	14, // 23: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	13, // 24: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
-	39, // 25: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 26: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
-	13, // 27: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	14, // 28: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	15, // 29: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	38, // 30: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	39, // 31: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 32: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	41, // 33: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	42, // 34: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	43, // 35: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	39, // 36: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
-	40, // 37: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
-	15, // 38: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 39: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	16, // 40: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	17, // 41: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	6,  // 42: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	15, // 43: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	17, // 44: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	22, // 45: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	19, // 46: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	7,  // 47: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	23, // 48: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	30, // 49: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	32, // 50: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	33, // 51: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	24, // 52: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	26, // 53: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
-	34, // 54: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	36, // 55: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	9,  // 56: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	28, // 57: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	31, // 58: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	15, // 59: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	15, // 60: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	25, // 61: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	27, // 62: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
-	35, // 63: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	15, // 64: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	56, // [56:65] is the sub-list for method output_type
-	47, // [47:56] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	9,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
+	8,  // 1: dfs.mirror.v1.DeltaRequest.from_exclude:type_name -> dfs.mirror.v1.Patterns
+	11, // 2: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
+	9,  // 3: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
+	0,  // 4: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
+	1,  // 5: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
+	12, // 6: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
+	13, // 7: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
+	3,  // 8: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	17, // 9: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
+	4,  // 10: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
+	19, // 11: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
+	20, // 12: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
+	38, // 13: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	23, // 14: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
+	14, // 15: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
+	14, // 16: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
+	15, // 17: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
+	22, // 18: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	19, // 19: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
+	19, // 20: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
+	23, // 21: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	5,  // 22: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
+	21, // 23: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
+	15, // 24: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	14, // 25: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
+	40, // 26: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 27: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	14, // 28: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	15, // 29: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	16, // 30: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	39, // 31: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	40, // 32: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 33: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	42, // 34: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	43, // 35: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	44, // 36: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	40, // 37: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 38: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	16, // 39: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 40: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	17, // 41: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	18, // 42: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 43: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	16, // 44: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	18, // 45: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	23, // 46: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	20, // 47: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 48: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	24, // 49: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	31, // 50: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	33, // 51: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	34, // 52: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	25, // 53: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	27, // 54: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	35, // 55: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	37, // 56: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	10, // 57: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	29, // 58: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	32, // 59: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	16, // 60: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	16, // 61: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	26, // 62: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	28, // 63: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	36, // 64: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	16, // 65: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	57, // [57:66] is the sub-list for method output_type
+	48, // [48:57] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -4312,14 +4379,14 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
-	file_mirror_proto_msgTypes[29].OneofWrappers = []any{}
+	file_mirror_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -114,7 +114,7 @@ now on. When the command has returned, 'dfs mirror promote' at the target loses 
 		}
 		for i := 0; err == nil && !g.noWait && i < len(list); i++ {
 			fmt.Fprintf(cmd.ErrOrStderr(), "The folder is read-only. Waiting for the last round of the mirror on %s; 'dfs mirror list' there shows it.\n"+
-				"No round comes if that is paused or promoted. Then press Ctrl-C: the folder stays read-only.\n", cli.Printable(list[i].Plan.Place))
+				"No round comes if that is paused, is promoted, fails or waits for 'accept'. Then press Ctrl-C: the folder stays read-only.\n", cli.Printable(list[i].Plan.Place))
 			list[i], err = g.await(cmd, list[i], func(c *mirrorpb.Copy) bool {
 				return c.Fence != mirrorpb.Copy_CLOSED || c.State.Base.GetNumber() > c.FencedAfter
 			})
