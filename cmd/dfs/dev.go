@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -384,6 +385,9 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 	if d.o.mount == "" {
 		return nil, nil
 	}
+	if err := detachDead(d.o.mount); err != nil {
+		return nil, err
+	}
 	if err := os.MkdirAll(d.o.mount, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, err
 	}
@@ -414,6 +418,19 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 		return nil
 	})
 	return m.Done(), nil
+}
+
+// detachDead removes the mount of a run that has crashed.
+func detachDead(folder string) error {
+	if !errors.Is(syscall.Statfs(folder, &syscall.Statfs_t{}), syscall.ENOTCONN) {
+		return nil
+	}
+	folder = filepath.Clean(folder)
+	m, err := mountinfo.At(filepath.Join(mountinfo.Resolve(filepath.Dir(folder)), filepath.Base(folder)))
+	if m == nil || m.Type != "fuse.dfs" {
+		return cmp.Or(err, fmt.Errorf("%s leads to a dead mount: remove that with 'fusermount3 -uz'", folder))
+	}
+	return fuse.Detach(m.Point)
 }
 
 func (d *dev) announce(cmd *cobra.Command, s3 string) {

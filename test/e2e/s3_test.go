@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dfs/internal/health"
 	"dfs/internal/loopback"
 	"dfs/test/s3client"
@@ -236,6 +238,24 @@ func TestS3MemoryWithManyTransfers(t *testing.T) {
 	_, err := fmt.Sscanf(command(t, "/", "grep", "VmHWM", fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)), "VmHWM: %d", &peak)
 	if t.Logf("the gateway has taken %d MiB", peak>>10); err != nil || peak>>10 >= 512 {
 		t.Errorf("want less than 512 MiB: %v", err)
+	}
+}
+
+func TestS3ServeReplacesItsMountAfterACrash(t *testing.T) {
+	t.Parallel()
+	addrs, err := loopback.Free(2)
+	must(t, cmp.Or(err, buildS3()))
+	dir, point := t.TempDir(), t.TempDir()
+	defer func() { must(t, unix.Unmount(point, unix.MNT_DETACH)) }()
+	for _, addr := range addrs {
+		cmd := exec.Command(filepath.Join(binaries, "dfs"), "serve", "--dir", dir, "--listen", addr, "--mount", point)
+		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + s3Secret, "DFS_BUCKETS=box"}, t.Output()
+		must(t, cmd.Start())
+		err := eventually(3*time.Minute, "the mount and the port", func() error {
+			return cmp.Or(unix.Statfs(point+"/box", &unix.Statfs_t{}), s3client.New("http://"+addr, s3ID, s3Secret).Put("box/k", nil))
+		})
+		_, _ = cmd.Process.Kill(), cmd.Wait()
+		must(t, err)
 	}
 }
 
