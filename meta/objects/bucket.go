@@ -70,6 +70,8 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 			return nil, err
 		case e.Revision != b.Revision, e.Revision != 0 && (now.Name != b.Name || now.Made != b.Made || !inside):
 			return nil, dfs.EEXIST
+		case e.Revision != 0 && rpc.Identity(ctx).Restrict&dfs.SquashRoot != 0 && now.Owner.GetCred().GetUid() == 0:
+			return nil, dfs.EACCES // its guests and rules act as root at other gateways
 		case req.Remove:
 			changed = now
 			return revised(e, nil)
@@ -114,7 +116,7 @@ func (l *Leader) newBucket(ctx context.Context, root string, req *metapb.PutBuck
 	for _, p := range []*[]byte{&b.Path, &b.Owner.Path} {
 		*p = []byte(path.Join(root, path.Clean("/"+string(*p))))
 	}
-	b.Owner.Cred, b.Made = rpc.CredToProto(rpc.Identity(ctx).Restrict.Squash(rpc.CredFromProto(b.Owner.Cred))), l.group.Now().Sec
+	b.Owner.Cred, b.Made = squashed(ctx, b.Owner.Cred), l.group.Now().Sec
 	return l.checkRoom(ctx, meta.BucketTable, func(meta.Entry) error { return nil })
 }
 

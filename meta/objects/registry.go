@@ -144,8 +144,14 @@ func (s *Service) Registered(ctx context.Context, req *metapb.RegisteredRequest)
 			return nil, err
 		}
 		if key.Actor.Path, key.Secret, key.Sealed = []byte(path), secretOf(key, authority), nil; key.Secret != "" {
-			out.AccessKey = key
+			// A gateway decides by the key's user who may change a bucket.
+			out.AccessKey, key.Actor.Cred = key, squashed(ctx, key.Actor.Cred)
 		}
 	}
 	return out, nil
+}
+
+// squashed returns a user as the caller's certificate lets it act.
+func squashed(ctx context.Context, user *metapb.Cred) *metapb.Cred {
+	return rpc.CredToProto(rpc.Identity(ctx).Restrict.Squash(rpc.CredFromProto(user)))
 }

@@ -469,8 +469,10 @@ func (c *Cluster) removeAccessKey(key *metapb.AccessKey) {
 	}))
 }
 
-func (c *Cluster) gatewayAs(t *testing.T, role auth.Role) gateway {
-	keys, err := c.join(role, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(role)}}))
+func (c *Cluster) gatewayAs(t *testing.T, role auth.Role) gateway { return c.gatewayWith(t, role, 0) }
+
+func (c *Cluster) gatewayWith(t *testing.T, role auth.Role, restrict dfs.Restrictions) gateway {
+	keys, err := c.join(role, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(role)}, Restrict: uint32(restrict)}))
 	c.ok(err)
 	on, err := c.dialAs(keys)
 	c.ok(err)
