@@ -1,6 +1,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -184,6 +185,19 @@ func (l *Leader) Fenced(path string) string {
 		}
 	}
 	return ""
+}
+
+// Overlaps reports whether a mirror is at, above or below a path.
+func (l *Leader) Overlaps(ctx context.Context, path string) bool {
+	for _, c := range l.all() {
+		if c.Kind == mirrorpb.Copy_MIRROR {
+			f, _ := l.folder(ctx, c.Folder)
+			if at := cmp.Or(f.path, string(c.Path)); contains(at, path) || contains(path, at) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // RefuseBorder fails for a folder within a mirror, whose source may move and link files across any border that only the target has.

@@ -210,9 +210,13 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 			out.Promoted = &mirrorpb.Copy{Id: p.Id, Plan: &mirrorpb.Plan{Exclude: p.Plan.Exclude}, State: &mirrorpb.State{Origin: s.Origin, Base: s.Base, Snapshot: s.Snapshot, Excluded: s.Excluded, Size: s.Size, Doubted: s.Doubted, Undone: s.Undone}}
 		}
 	}
-	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
+	dropGroups, err := l.cfg.LeftGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if req.Settings {
-			out.Settings, err = settingsOf(v, f.Ino, f.path, slices.DeleteFunc(l.all().sorted(), func(m *mirrorpb.Copy) bool {
+			out.Settings, err = settingsOf(v, f.Ino, f.path, dropGroups, slices.DeleteFunc(l.all().sorted(), func(m *mirrorpb.Copy) bool {
 				return m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id
 			}), ctx.Err)
 		}

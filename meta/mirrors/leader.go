@@ -30,6 +30,7 @@ import (
 	"dfs/meta/group"
 	"dfs/meta/history"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -42,6 +43,7 @@ type Config struct {
 	Certs      *certs.Leader
 	SetConfig  func(context.Context, *adminpb.SetConfigRequest) (*adminpb.SetConfigReply, error)
 	EndSession func(context.Context, dfs.SessionID) error
+	LeftGroups func(context.Context) (drop func(*metapb.Cred), _ error) // see objects.Leader
 }
 
 // copies is all copies, by id.

@@ -28,7 +28,7 @@ import (
 const settingsMax = 2 << 20
 
 // settingsOf encodes what no snapshot has of the tree at a path. Quotas of users and groups belong to the root.
-func settingsOf(v meta.View, top dfs.Ino, at string, mirrors []*mirrorpb.Copy, stop func() error) (_ []byte, err error) {
+func settingsOf(v meta.View, top dfs.Ino, at string, dropGroups func(*metapb.Cred), mirrors []*mirrorpb.Copy, stop func() error) (_ []byte, err error) {
 	out, paths := &mirrorpb.Settings{}, delta.Paths(v, top, stop)
 	pathOf := func(folder dfs.Ino) []byte {
 		p, failure := paths(max(folder, dfs.RootIno))
@@ -78,7 +78,7 @@ func settingsOf(v meta.View, top dfs.Ino, at string, mirrors []*mirrorpb.Copy, s
 			out.Aging = append(out.Aging, &mirrorpb.Settings_Aging{Path: p, AfterSeconds: int64(r.After.Seconds()), Policy: policy})
 		}
 	}
-	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addSubvolumes(v, paths, out), addBuckets(v, at, out), addVersioned(v, top, paths, out)); err != nil {
+	if err = cmp.Or(err, quotasErr, rulesErr, configErr, trashErr, schedulesErr, limitsErr, addInherited(v, top, out), addSubvolumes(v, paths, out), addBuckets(v, at, dropGroups, out), addVersioned(v, top, paths, out)); err != nil {
 		return nil, err
 	}
 	for _, m := range mirrors {
@@ -110,7 +110,7 @@ func addSubvolumes(v meta.View, paths func(dfs.Ino) (string, error), out *mirror
 	})
 }
 
-func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
+func addBuckets(v meta.View, top string, dropGroups func(*metapb.Cred), out *mirrorpb.Settings) error {
 	return v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		b := &metapb.Bucket{}
 		err := proto.Unmarshal(e.Value, b)
@@ -130,6 +130,7 @@ func addBuckets(v meta.View, top string, out *mirrorpb.Settings) error {
 		}
 		b.Path, b.Owner.Path, b.Revision = nil, []byte(home), 0
 		b.Folder, b.Owner.Folder = 0, 0 // the other cluster has other inodes
+		dropGroups(b.Owner.Cred)        // and lacks the keys
 		x.Bucket, err = proto.MarshalOptions{Deterministic: true}.Marshal(b)
 		out.Buckets = append(out.Buckets, x)
 		return true, err
@@ -163,7 +164,7 @@ func isVersioned(v meta.View, folder dfs.Ino) bool {
 func (l *Leader) refuseVersions(ctx context.Context, f folder) error {
 	s := &mirrorpb.Settings{}
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
-		return cmp.Or(addBuckets(v, f.path, s), addVersioned(v, f.Ino, delta.Paths(v, f.Ino, ctx.Err), s))
+		return cmp.Or(addBuckets(v, f.path, func(*metapb.Cred) {}, s), addVersioned(v, f.Ino, delta.Paths(v, f.Ino, ctx.Err), s))
 	})
 	if len(s.Versioned) > 0 {
 		return refusef("%q overlaps a bucket with versions, and cannot become a mirror: choose a new folder elsewhere", f.path)

@@ -116,6 +116,10 @@ func (l *Leader) newBucket(ctx context.Context, root string, req *metapb.PutBuck
 	for _, p := range []*[]byte{&b.Path, &b.Owner.Path} {
 		*p = []byte(path.Join(root, path.Clean("/"+string(*p))))
 	}
+	// A Deny may guard these files at their source, and a bucket here would not know it.
+	if byKey := req.Folder == 0 && !req.Copied || rpc.Identity(ctx).Role == auth.S3; byKey && l.cfg.Mirrored(ctx, string(b.Path)) {
+		return dfs.EROFS
+	}
 	b.Owner.Cred, b.Made = squashed(ctx, b.Owner.Cred), l.group.Now().Sec
 	return l.checkRoom(ctx, meta.BucketTable, func(meta.Entry) error { return nil })
 }

@@ -16,16 +16,24 @@ type membership struct {
 	ends   int64 // see metapb.AccessKey
 }
 
-// dropLeftGroups takes from the owners of buckets the groups that none of their keys has, if they have keys.
+// dropLeftGroups applies LeftGroups to the owners of buckets.
 func (l *Leader) dropLeftGroups(ctx context.Context, buckets ...*metapb.Bucket) error {
+	drop, err := l.LeftGroups(ctx)
+	for _, b := range buckets {
+		drop(b.Owner.GetCred())
+	}
+	return err
+}
+
+// LeftGroups returns a function that takes from a bucket's owner the groups that none of its keys has, if it has keys.
+func (l *Leader) LeftGroups(ctx context.Context) (drop func(owner *metapb.Cred), _ error) {
 	if !l.isNewest() {
-		return nil
+		return func(*metapb.Cred) {}, nil
 	}
 	all, err := l.allRoots(ctx)
-	for _, b := range buckets {
-		owner := b.Owner.GetCred()
+	return func(owner *metapb.Cred) {
 		if owner.GetUid() == 0 {
-			continue
+			return
 		}
 		var today []uint32
 		for _, m := range all.keysOf[owner.Uid] {
@@ -37,6 +45,5 @@ func (l *Leader) dropLeftGroups(ctx context.Context, buckets ...*metapb.Bucket) 
 		if owner.Groups = slices.DeleteFunc(owner.Groups, left); left(owner.Gid) {
 			owner.Gid = today[0]
 		}
-	}
-	return err
+	}, err
 }

@@ -37,7 +37,8 @@ type Config struct {
 	Cred       func(session uint64, p *metapb.Cred) dfs.Cred
 	Stepping   func() bool // some file is between the steps of a cut
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
-	Age        func(file *dfs.Attr, to dfs.Layout) // has its bytes moved soon
+	Age        func(file *dfs.Attr, to dfs.Layout)         // has its bytes moved soon
+	Mirrored   func(ctx context.Context, path string) bool // a mirror is at, above or below it
 }
 
 // Leader serves gateways for one term.

@@ -61,7 +61,7 @@ func (l *leadership) addParts() {
 		},
 	})
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
-	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, SetConfig: audited{l.s}.SetConfig, EndSession: l.closeSession})
+	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, SetConfig: audited{l.s}.SetConfig, EndSession: l.closeSession, LeftGroups: l.objects.LeftGroups})
 	l.areas.Refuse = l.mirrors.RefuseBorder
 	l.areas.Full = func() bool { return l.history.SpaceIsTight() && l.keeper.ShortOfSpace() }
 }

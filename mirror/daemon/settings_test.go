@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
@@ -264,6 +266,32 @@ func TestRejoinEndsTheBoundariesOfNestedQuotas(t *testing.T) {
 			if a := must(source.fs.Stat(ctx, "/top/q/"+name+"/f")); a.Area != dfs.Ino(source.top) {
 				t.Errorf("%s is in the subvolume %d", name, a.Area)
 			}
+		}
+	})
+}
+
+func TestBucketsOfAMirrorAdmitNobodyWhomTheSourceKeepsOut(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		putAsKey := func(s *testSite) error {
+			return s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				owner := &metapb.Actor{Cred: &metapb.Cred{Uid: 7, Gid: 7, Groups: []uint32{2000, 3000}}}
+				req := &metapb.PutBucketRequest{Bucket: &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/top"), Owner: owner}}
+				return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, req)).Errno).Err()
+			})
+		}
+		if check(putAsKey(source)); !errors.Is(putAsKey(target), dfs.EROFS) {
+			t.Error("a key has made a bucket of the mirror")
+		}
+		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			today := &metapb.Actor{Cred: &metapb.Cred{Uid: 7, Gid: 7, Groups: []uint32{3000}}}
+			_, err := metapb.NewObjectsClient(conn).AddAccessKey(ctx, &metapb.AccessKey{Name: "key", Id: "the-key", Secret: "the-secret", Folder: source.top, Actor: today})
+			return err
+		}))
+		target.now(id)
+		target.promote(id)
+		b := &metapb.Bucket{}
+		if check(proto.Unmarshal(decoded(target.settings()).Buckets[0].Bucket, b)); !slices.Equal(b.Owner.Cred.Groups, []uint32{3000}) {
+			t.Errorf("guests act as %v", b.Owner)
 		}
 	})
 }

@@ -388,7 +388,7 @@ func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, how
 		}
 		from, more = page.Next, page.Next != 0
 	}
-	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: how == lifting})
+	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: how == lifting, Copied: true})
 	if err != nil {
 		return err
 	}

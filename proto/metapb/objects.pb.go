@@ -2167,6 +2167,7 @@ type PutBucketRequest struct {
 	Bucket        *Bucket                `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"` // with the revision that it replaces
 	Remove        bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"`
 	Folder        uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"` // in place of path and owner
+	Copied        bool                   `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"` // a promotion or a restore sets it, with the policy that it had
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2220,6 +2221,13 @@ func (x *PutBucketRequest) GetFolder() uint64 {
 		return x.Folder
 	}
 	return 0
+}
+
+func (x *PutBucketRequest) GetCopied() bool {
+	if x != nil {
+		return x.Copied
+	}
+	return false
 }
 
 type PutBucketReply struct {
@@ -2768,11 +2776,12 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"access_key\x18\x01 \x01(\v2\x16.dfs.meta.v1.AccessKeyR\taccessKey\x12+\n" +
 	"\x06bucket\x18\x02 \x01(\v2\x13.dfs.meta.v1.BucketR\x06bucket\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"o\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\x87\x01\n" +
 	"\x10PutBucketRequest\x12+\n" +
 	"\x06bucket\x18\x01 \x01(\v2\x13.dfs.meta.v1.BucketR\x06bucket\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\x12\x16\n" +
-	"\x06folder\x18\x03 \x01(\x04R\x06folder\"&\n" +
+	"\x06folder\x18\x03 \x01(\x04R\x06folder\x12\x16\n" +
+	"\x06copied\x18\x04 \x01(\bR\x06copied\"&\n" +
 	"\x0ePutBucketReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\"A\n" +
 	"\fRegistryPage\x12\x12\n" +
