@@ -79,6 +79,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	if c.PromoteTo != 0 || len(w.state.Settings) == 0 {
 		encoded, _ = settings.Disarm(encoded)
 	}
+	if err := w.checkBucketNames(ctx, string(own.Path), encoded); err != nil {
+		return err
+	}
 	w.copying.Store(newMeter("setting quotas"))
 	refused, err := settings.Replace(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), own.Settings, encoded)
 	if err != nil {
@@ -106,6 +109,15 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
+}
+
+// checkBucketNames asks once before a promotion loses a bucket with its policy, as after a restore of the same folder for a drill.
+func (w *worker) checkBucketNames(ctx context.Context, top string, encoded []byte) error {
+	taken, err := settings.TakenNames(ctx, w.home.admin, top, encoded)
+	if s := w.state; len(taken) == 0 || s.Question == mirrorpb.State_BUCKET && w.copy.Orders.Promotes > s.Tried.Promotes {
+		return err
+	}
+	return question{fmt.Errorf("run it again to go on without the buckets whose names other folders have here, or first free those with 'dfs s3 bucket remove': %s", strings.Join(taken, ", ")), mirrorpb.State_BUCKET}
 }
 
 // withoutMoved fits the settings to the snapshot to promote. They are for the round with the latest moment, which after an

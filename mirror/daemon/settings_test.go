@@ -295,3 +295,24 @@ func TestBucketsOfAMirrorAdmitNobodyWhomTheSourceKeepsOut(t *testing.T) {
 		}
 	})
 }
+
+func TestPromotionAsksOnceBeforeItLosesABucket(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		for s, folder := range map[*testSite]uint64{source: source.top, target: uint64(dfs.RootIno)} {
+			check(s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Folder: folder, Bucket: &metapb.Bucket{Name: "box", Nonce: 1}})
+				return err
+			}))
+		}
+		target.now(id)
+		target.order(id, mirrorpb.ControlRequest_PROMOTE)
+		time.Sleep(150 * time.Second)
+		if c := target.copies()[0]; c.Kind != mirrorpb.Copy_MIRROR || !strings.HasSuffix(c.State.Error, ": box") {
+			t.Fatalf("the first promotion: %v", c)
+		}
+		began := time.Now()
+		if note := target.promote(id).Note; !strings.Contains(note, "box already") || time.Since(began) > 10*time.Second {
+			t.Errorf("the second one says %q after %v", note, time.Since(began))
+		}
+	})
+}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"path"
 	"regexp"
 	"slices"
@@ -353,44 +352,4 @@ func inherit(ctx context.Context, conn *grpc.ClientConn, req *mirrorpb.InheritRe
 		return nil
 	}
 	return err
-}
-
-// bucketBelow returns a bucket of the settings as it is to be below a path.
-func bucketBelow(top string, s *mirrorpb.Settings, x *mirrorpb.Settings_Bucket) (*metapb.Bucket, error) {
-	b := &metapb.Bucket{}
-	if proto.Unmarshal(x.Bucket, b) != nil || b.Owner == nil {
-		return nil, dfs.EINVAL
-	}
-	b.Path, b.Owner.Path = []byte(path.Join(top, path.Clean("/"+string(x.Path)))), []byte(path.Join(top, path.Clean("/"+string(b.Owner.Path))))
-	b.Revision, b.Nonce = 0, rand.Uint64()       // with the old one, the source's own leader would take it for a repetition
-	if len(versionedAt(s, string(x.Path))) > 0 { // an expiry has only hidden an object there, and would delete it here
-		disableLifecycle(b)
-	}
-	return b, nil
-}
-
-// putBucket also updates a bucket of that name on the same folder.
-func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, how mode) error {
-	objects := metapb.NewObjectsClient(conn)
-	for from, more := uint64(0), true; more; {
-		page, err := objects.Buckets(ctx, &metapb.RegistryPage{From: from})
-		if err != nil {
-			return err
-		}
-		for _, have := range page.Buckets {
-			if have.Name == b.Name && string(have.Path) != string(b.Path) {
-				return status.Errorf(codes.FailedPrecondition, "%.200q has the name %s already", have.Path, b.Name)
-			} else if have.Name == b.Name && how == adding {
-				return nil
-			} else if have.Name == b.Name {
-				b.Revision, b.Made = have.Revision, have.Made
-			}
-		}
-		from, more = page.Next, page.Next != 0
-	}
-	reply, err := objects.PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Remove: how == lifting, Copied: true})
-	if err != nil {
-		return err
-	}
-	return dfs.Errno(reply.Errno).Err()
 }

@@ -318,6 +318,7 @@ const (
 	State_OPEN       State_Question = 4 // let more users in than the source does?
 	State_TENANTS    State_Question = 5 // fill granted folders by their names?
 	State_REJOIN     State_Question = 6 // lose files that the new source has never got?
+	State_BUCKET     State_Question = 7 // promote without a bucket whose name is taken? Another PROMOTE answers that
 )
 
 // Enum value maps for State_Question.
@@ -330,6 +331,7 @@ var (
 		4: "OPEN",
 		5: "TENANTS",
 		6: "REJOIN",
+		7: "BUCKET",
 	}
 	State_Question_value = map[string]int32{
 		"NONE":       0,
@@ -339,6 +341,7 @@ var (
 		"OPEN":       4,
 		"TENANTS":    5,
 		"REJOIN":     6,
+		"BUCKET":     7,
 	}
 )
 
@@ -3995,7 +3998,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xe6\t\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xf2\t\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -4037,7 +4040,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\tversioned\x18\" \x01(\bR\tversioned\x12+\n" +
 	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x1a\n" +
 	"\bpatterns\x18$ \x03(\fR\bpatterns\x12\x19\n" +
-	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"^\n" +
+	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"j\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
@@ -4048,7 +4051,9 @@ const file_mirror_proto_rawDesc = "" +
 	"\x04OPEN\x10\x04\x12\v\n" +
 	"\aTENANTS\x10\x05\x12\n" +
 	"\n" +
-	"\x06REJOIN\x10\x06J\x04\b\x1d\x10\x1e\"0\n" +
+	"\x06REJOIN\x10\x06\x12\n" +
+	"\n" +
+	"\x06BUCKET\x10\aJ\x04\b\x1d\x10\x1e\"0\n" +
 	"\x04Pair\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\x04R\x06source\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\x04R\x03own\"\xbf\x01\n" +

@@ -69,6 +69,7 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 		fmt.Fprintln(hints, "If this folder has rejoined, the snapshot before-rejoin-… has the changes that never left it.")
 	}
 	fmt.Fprintln(hints, "Make tokens, S3 keys, volumes of Kubernetes and backups anew: a mirror has none of them, and no old versions of objects.")
+	fmt.Fprintln(hints, "Policies of buckets know keys by their old ids, also in a Deny: see 'dfs s3 key import'.")
 	if req.Snapshot != 0 || len(c.State.Settings) == 0 {
 		fmt.Fprintln(hints, "The permissions are those of then, so repeat later restrictions. Quotas and bucket policies are the newest ones, so buckets block public access until 'aws s3api delete-public-access-block', their policies and ACLs let nobody in, and their lifecycle rules are disabled.")
 	}
