@@ -118,7 +118,8 @@ func (r *request) mayExpire(c *lifecycle.Config) error {
 		if lacks && (rule.Expiration != nil || rule.NoncurrentVersionExpiration != nil) {
 			return denied(fmt.Sprintf("Rules delete with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 		}
-		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) {
+		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) ||
+			rule.AbortIncompleteMultipartUpload != nil && r.limits.MayDeny(r.caller.Id, "s3:AbortMultipartUpload") {
 			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that does.", rule.KeyPrefix()))
 		}
 	}

@@ -212,3 +212,11 @@ func TestRulesLendNoGroupAndSpareNoVersion(t *testing.T) {
 	must(t, most.Put("box?lifecycle", rulesOf(afterOneDay)))
 	refused(t, most.Put("box?lifecycle", rulesOf("<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>")), "AccessDenied")
 }
+
+func TestKeyThatMayAbortNoUploadSetsNoRuleThatDoes(t *testing.T) {
+	t.Parallel()
+	c := newSite(t, Config{}).key(&metapb.AccessKey{Id: "key", Policy: []byte(`{"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"},
+		{"Effect": "Deny", "Action": "s3:AbortMultipartUpload", "Resource": "*"}]}`)}, 0, ".")
+	must(t, c.Put("box?lifecycle", rulesOf(afterOneDay)))
+	refused(t, c.Put("box?lifecycle", rulesOf("<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>")), "AccessDenied")
+}
