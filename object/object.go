@@ -50,15 +50,16 @@ const SnapshotMark = "--"
 
 // Verdicts with a meaning of their own.
 const (
-	Unmet    = dfs.ERANGE  // a condition does not hold
-	InTheWay = dfs.EEXIST  // something from a mount has a name that the key needs
-	Stays    = dfs.EBUSY   // the key is a folder whose settings would be lost
-	Moved    = dfs.EAGAIN  // the folders have changed since the leader looked: send the change again
-	Foreign  = dfs.EXDEV   // the bytes belong to another area or policy than their new place
-	Locked   = dfs.ENOLCK  // a retention or a legal hold keeps the version
-	NoLocks  = dfs.ENODEV  // the versioning of the bucket does not allow this
-	Nested   = dfs.ELOOP   // a bucket above or below has versions
-	Waits    = dfs.EDEADLK // some change of a shared request has to wait: send this one alone
+	Unmet    = dfs.ERANGE    // a condition does not hold
+	InTheWay = dfs.EEXIST    // something from a mount has a name that the key needs
+	Stays    = dfs.EBUSY     // the key is a folder whose settings would be lost
+	Moved    = dfs.EAGAIN    // the folders have changed since the leader looked: send the change again
+	Foreign  = dfs.EXDEV     // the bytes belong to another area or policy than their new place
+	Locked   = dfs.ENOLCK    // a retention or a legal hold keeps the version
+	NoLocks  = dfs.ENODEV    // the versioning of the bucket does not allow this
+	Nested   = dfs.ELOOP     // a bucket above or below has versions
+	Halfway  = dfs.EOVERFLOW // the answer would show half a round of a mirror
+	Waits    = dfs.EDEADLK   // some change of a shared request has to wait: send this one alone
 )
 
 // Digest is what S3 has said of some bytes. Each change of the bytes drops it.

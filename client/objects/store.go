@@ -202,7 +202,7 @@ func (b Bucket) FindVersion(ctx context.Context, key string, id object.VersionID
 
 // Reach fails unless the user can enter the bucket.
 func (b Bucket) Reach(ctx context.Context) error {
-	if _, err := b.Find(ctx, "\xff", false); !errors.Is(err, dfs.ENOENT) { // no object has this key
+	if _, err := b.Find(ctx, "\xff", false); !errors.Is(err, dfs.ENOENT) && !errors.Is(err, object.Halfway) { // no object has this key
 		return err
 	}
 	return nil

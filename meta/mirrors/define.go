@@ -248,7 +248,7 @@ func order(c *mirrorpb.Copy, req *mirrorpb.ControlRequest) error {
 	case verb == mirrorpb.ControlRequest_PROMOTE && (source || c.Kind == mirrorpb.Copy_PROMOTED):
 		c.Fence = mirrorpb.Copy_OPEN
 	case verb == mirrorpb.ControlRequest_PROMOTE && (c.State.Snapshot == 0 || c.State.Replaces != 0):
-		return refusef("%q has no whole copy of its source yet: 'dfs mirror remove' makes it writable as it is", c.Path)
+		return refusef("%q has no whole copy of its source yet: 'dfs mirror remove --force' makes it writable as it is", c.Path)
 	case verb == mirrorpb.ControlRequest_PROMOTE:
 		c.Orders.Promotes++
 		c.Paused, c.PromoteTo = false, req.Snapshot

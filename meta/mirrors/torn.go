@@ -43,6 +43,24 @@ func (l *Leader) TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string
 	return "", false
 }
 
+// ShowsHalfRound reports whether an answer about today's files may be half old and half new. It is about a folder, and depends on
+// the seen inodes. If it has found one file, that is whole unless the round has touched it; else file is empty.
+func (l *Leader) ShowsHalfRound(v meta.View, folder dfs.Ino, seen []dfs.Ino, file *dfs.Attr) bool {
+	for _, c := range l.all() {
+		if c.Kind != mirrorpb.Copy_MIRROR || !c.State.Torn {
+			continue
+		}
+		if inside, _ := overlap(v.Within(0), dfs.Ino(c.Folder), folder, false); !inside && !slices.Contains(seen, dfs.Ino(c.Folder)) {
+			continue
+		} else if file.Ino == 0 {
+			return true
+		}
+		was, _ := v.At(c.State.Snapshot).InodeRow(file.Ino)
+		return was == nil || was.Change != file.Change
+	}
+	return false
+}
+
 // checkNotTorn looks at the mirrors around an inode, and with below also at those in it.
 func (l *Leader) checkNotTorn(ctx context.Context, ino dfs.Ino, snapshot uint64, below bool) error {
 	for _, c := range l.all() {

@@ -54,6 +54,9 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		} else if o, err = k.Find(string(req.Key), object.VersionID(req.Version), extents); err == nil && req.CopyTo != nil {
 			old, err = k.OldRights(string(req.Key), &o, string(req.CopyTo))
 		}
+		if !req.About && !req.Place && (err == nil || errors.Is(err, dfs.ENOENT)) {
+			err = cmp.Or(l.refuseHalfRound(k, scope, &o.Attr), err)
+		}
 		if !req.About && !req.Place && err == nil && scope.Snapshot == "" && hasClasses {
 			out.Stored, err = storedAs(k.V, o.Attr.Ino, false)
 		}
@@ -82,6 +85,14 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		out.Rights = &metapb.OldRights{Mode: old.Mode, Gid: old.GID, Acl: old.ACL, Closed: old.Closed, Restores: old.Restores, Uid: old.UID, Version: old.Version}
 	}
 	return out, nil
+}
+
+// refuseHalfRound follows a read. Clients of S3 take each object for whole, and a missing one for deleted.
+func (l *Leader) refuseHalfRound(k *keys.Bucket, scope *keys.Scope, found *dfs.Attr) error {
+	if scope.Snapshot == "" && !scope.Uploads && l.cfg.HalfRound(k.V, k.Folder, k.Seen, found) {
+		return object.Halfway
+	}
+	return nil
 }
 
 func (l *Leader) about(k *keys.Bucket) (*metapb.AboutBucket, error) {
@@ -184,7 +195,7 @@ func (l *Leader) list(ctx context.Context, scope *keys.Scope, q keys.Query, list
 		err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) (err error) {
 			bucket = k
 			page, err = lister(k, q)
-			return cmp.Or(err, k.Describe(page.Keys))
+			return cmp.Or(err, l.refuseHalfRound(k, scope, &dfs.Attr{}), k.Describe(page.Keys))
 		})
 		if err != nil || scope.Snapshot != "" {
 			return page, bucket, err

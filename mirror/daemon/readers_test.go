@@ -15,7 +15,9 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/objects"
 	"dfs/internal/virtualtime"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
@@ -333,5 +335,32 @@ func TestHalfARoundShowsNoPrivateXattr(t *testing.T) {
 			}
 		}
 		target.has(target.now(id).Snapshot, source.tree(0))
+	})
+}
+
+func TestS3ShowsNoHalfRound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, store := t.Context(), objects.Start(target.fs)
+		defer store.Close()
+		b := store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}}, Path: []byte("/")})
+		refused := func() (keys []string) {
+			for _, key := range []string{"top/large", "top/small", "top/none", "none"} {
+				if _, err := b.Find(ctx, key, false); errors.Is(err, object.Halfway) {
+					keys = append(keys, key)
+				}
+			}
+			if _, err := b.List(ctx, objects.Query{Limit: 10}); errors.Is(err, object.Halfway) {
+				keys = append(keys, "list")
+			}
+			return keys
+		}
+		target.now(id)
+		source.write("large", 8<<20)
+		target.replan(id, func(p *mirrorpb.Plan) { p.Rate = 300 << 10 })
+		time.Sleep(15 * time.Second)
+		during := fmt.Sprint(refused())
+		if target.now(id); during != "[top/large top/none list]" || refused() != nil {
+			t.Errorf("refused during the round: %s, and after it: %s", during, refused())
+		}
 	})
 }

@@ -45,6 +45,7 @@ var verdicts = map[dfs.Errno]error{
 	dfs.EIO:         refusal(http.StatusInternalServerError, "InternalError", "The cluster cannot read or write these bytes: see 'dfs status'."),
 	object.Stays:    denied("This folder has rights, a quota or other settings of its own, or is the folder of a key or bucket: remove it on a mount."),
 	object.Foreign:  refusal(http.StatusServiceUnavailable, "ServiceUnavailable", "The folder has become a subvolume during this upload: send it again."),
+	object.Halfway:  refusal(http.StatusServiceUnavailable, "ServiceUnavailable", "This is a mirror in the middle of a round: try again, or read the bucket of its last snapshot."),
 	object.Locked:   apiError(s3err.ErrObjectLocked),
 	object.NoLocks:  apiError(s3err.ErrMissingObjectLockConfiguration),
 	object.Unmet:    apiError(s3err.ErrPreconditionFailed),
