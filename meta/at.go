@@ -13,7 +13,7 @@ import (
 func (v View) At(number uint64) View {
 	s, err := v.Snapshot(number)
 	if err != nil {
-		v.Rows = failing{err}
+		v.Rows = row.Failing{Err: err}
 		return v
 	}
 	return v.Of(&s)
@@ -45,13 +45,6 @@ func (v View) present() View {
 func (v View) isTop(folder dfs.Ino) bool {
 	return folder == v.Root() || v.Scope != nil && folder == v.Scope.Area
 }
-
-// failing is a Reader that has only an error.
-type failing struct{ err error }
-
-func (f failing) Get([]byte) ([]byte, error)                                { return nil, f.err }
-func (f failing) Scan(_, _ []byte, _ func(k, v []byte) (bool, error)) error { return f.err }
-func (f failing) Last(_, _ []byte) (k, v []byte, err error)                 { return nil, nil, f.err }
 
 // at is a Reader of the rows as one snapshot has them. Rows of other kinds than the kept ones are those of today.
 type at struct {

@@ -200,9 +200,14 @@ func (tx *tx) keepBytes(in *row.Inode, from uint64, all bool) (err error) {
 
 // keepNamed comes before a file gets another name. The copy that a restore has just made needs no version.
 // Outside of buckets with versions, mounts change names in memory, where no quota can refuse a copy. There only a lock needs one.
-func (tx *tx) keepNamed(in *row.Inode, versioned bool) error {
+func (tx *tx) keepNamed(in *row.Inode, versioned bool, n versions.Naming) error {
 	if finished, err := versions.IsFinished(tx.t, in, tx.c.Time); !finished || (!versioned || tx.movesSpare()) && in.S3.Versions.Lock == (object.Lock{}) || tx.tally == nil && in.S3.Versions.ID == 0 {
 		return err
+	}
+	if err := n.ShareID(tx.t, in); err != nil || in.SameID && (n.From == nil || !n.From.Keeps(in)) {
+		return err
+	} else if in.SameID {
+		return tx.pushVersion(n.From, in, true)
 	}
 	return tx.keepVersion(in)
 }

@@ -53,7 +53,7 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	if err := tx.keepNamed(in, parent.S3.Versions.Bucket != 0); err != nil {
+	if err := tx.keepNamed(in, parent.S3.Versions.Bucket != 0, versions.Naming{Shared: true, Dir: parent, Name: o.Name}); err != nil {
 		return Reply{}, err
 	}
 	in.Nlink++

@@ -67,8 +67,8 @@ func (r *renaming) mayLeave(in, from, to *row.Inode, name string) error {
 
 // leave keeps the version of S3 that a file is under its old name.
 func (r *renaming) leave(in, dir *row.Inode, name string) error {
-	_, err := r.tx.vacate(in, dir, name)
-	return cmp.Or(err, r.tx.keepNamed(in, r.versioned()))
+	k, err := r.tx.vacate(in, dir, name)
+	return cmp.Or(err, r.tx.keepNamed(in, r.versioned(), versions.Naming{Shared: in.Nlink > 1 && r.target == nil, From: k, Dir: r.to, Name: r.NewName}))
 }
 
 func (r *renaming) versioned() bool { return r.from.S3.Versions.Bucket|r.to.S3.Versions.Bucket != 0 }

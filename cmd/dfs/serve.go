@@ -120,7 +120,7 @@ func (s *serveOptions) readVariables() (err error) {
 		s.secret, err = firstVariable(secretVariables...)
 	}
 	if bad := object.CheckAccessKey(s.id, s.secret); err == nil && s.id+s.secret != "" && bad != nil { // before the old key goes
-		return cli.Usagef("DFS_ACCESS_KEY and DFS_SECRET_KEY: %v", bad)
+		return cli.Usagef("set both DFS_ACCESS_KEY and DFS_SECRET_KEY, or MINIO_ROOT_USER and MINIO_ROOT_PASSWORD: %v", bad)
 	}
 	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ';' || c == ' ' })
 	for _, text := range s.buckets {

@@ -273,7 +273,7 @@ func (b *batch) operation(v meta.View, scope *keys.Scope, c *metapb.ObjectChange
 		return &meta.Amend{Spot: w.Spot, Pick: pick, Lock: lockOf(c.Lock), SetsRetention: c.SetsRetention, SetsHold: c.SetsHold}, k.Seen, err
 	case c.Kind != metapb.ObjectChange_UNPUBLISH:
 		err = dfs.EOPNOTSUPP
-	case k.Rule() == nil && w.Dir.S3.Versions.Bucket != 0 && object.VersionID(c.Version) > object.NullVersion:
+	case k.Rule() == nil && w.Dir.S3.Versions.Bucket != 0 && c.Version != 0:
 		err = object.Nested
 	case k.Rule() == nil && (w.Deep() || object.VersionID(c.Version) > object.NullVersion):
 		err = dfs.ENOENT

@@ -223,6 +223,7 @@ type Inode struct {
 
 	Dirty   bool
 	InPlace bool   // the change is nothing that a snapshot has to keep
+	SameID  bool   // the name that the command adds shares the id of its version
 	Edited  bool   // the command has ended its digest
 	Charged Charge // what quotas have counted of it
 }

@@ -91,12 +91,43 @@ func IsKept(r Reader, was *row.Inode) (bool, error) {
 // NeedsID reports whether a file needs another id after it has got a name in a folder. A hard link can bring even a
 // loose file back to a key that has it as an old version. fresh says that its id was made for this name.
 func NeedsID(r Reader, in, dir *row.Inode, fresh bool) (bool, error) {
-	if dir.S3.Versions.Bucket == 0 || !in.IsFile() {
+	if dir.S3.Versions.Bucket == 0 || !in.IsFile() || in.SameID {
 		return false, nil
 	} else if IsSettled(in) && !fresh {
 		return true, nil
 	}
 	return IsKept(r, in)
+}
+
+// Naming is a link or a rename.
+type Naming struct {
+	Shared bool // the file keeps other names, and replaces nothing
+	From   *Key // that it leaves; may be nil
+	Dir    *row.Inode
+	Name   string
+}
+
+// ShareID sets Inode.SameID if a finished file can take its id to the new key. Otherwise it needs a new id, and so each of its
+// keys gets an old version of the same bytes.
+func (n Naming) ShareID(r Reader, in *row.Inode) error {
+	if !n.Shared || !in.IsFile() || in.S3.Versions.Lock != (object.Lock{}) || n.Dir.S3.Aside || object.IsEscaped(n.Name) {
+		return nil
+	}
+	has, err := Of(r, in)
+	if len(has) == 0 || slices.ContainsFunc(has, func(k *Key) bool { return k.Bucket != has[0].Bucket }) {
+		return err
+	}
+	id := IDOf(has[0].VersionRule, in)
+	to, err := At(r, n.Dir, n.Name)
+	if err != nil || id == object.NullVersion { // the next write while versioning is suspended would end it under each key
+		return err
+	} else if to != nil {
+		if taken, err := to.Find(id); taken != nil || err != nil {
+			return err
+		}
+	}
+	in.S3.Versions.ID, in.SameID = id, true
+	return nil
 }
 
 // Depart comes before a rename. A file that leaves its bucket, or gets a name that is no key, keeps its version as if it were removed.

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/object"
+	"dfs/proto/metapb"
 )
 
 func TestRuleByTagSkipsDataThatWasNeverTagged(t *testing.T) {
@@ -46,4 +47,34 @@ func TestHardLinksExpireTogether(t *testing.T) {
 	}
 	must(t, s.root.Put("box?lifecycle", rulesOf(afterOneDay)), s.sweepLater())
 	shows(t, s.root, "box", "Key", "")
+}
+
+func TestHardLinksAddNoVersionsToOtherKeys(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	link := func(name string) error {
+		return errOf(s.cluster.Client().Link(t.Context(), dfs.Cred{}, s.attr("box/a").Ino, s.attr("box").Ino, name))
+	}
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box/a", []byte("1")))
+	id := versionsIn(t, s.root, "")[0].VersionId
+	must(t, link("b"), link("c"), s.tree.Rename("box/c", "box/d"))
+	s.history("", "1 1 - 1 1")
+	must(t, s.edit("box/d", "2"))
+	s.history("", "2 1 2 1 - 1 2 1")
+	has(t, s.root, "box/a?versionId="+id, []byte("1"))
+	must(t, s.tree.Remove("box/b"), link("b"))
+	if list := versionsIn(t, s.root, "prefix=b"); list[0].VersionId == list[2].VersionId {
+		t.Errorf("a key has an id twice: %v", list)
+	}
+	s.check()
+}
+
+func TestNestedBucketDeletesNoVersionNull(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	inner := s.key(&metapb.AccessKey{Id: "inner"}, 0, "box")
+	must(t, inner.Put("sub", nil), inner.Put("sub/k", []byte("1")), s.root.Put("box?versioning", versioningOf("Enabled")))
+	refused(t, remove(inner, "sub/k?versionId=null"), "has no versions")
+	must(t, remove(inner, "sub/k"))
+	s.history("sub/k", "- 1")
 }
