@@ -9,18 +9,14 @@ import (
 	"dfs/proto/metapb"
 )
 
-// Created returns the inodes that commands create, as far as their numbers belong to the session.
-func Created(v meta.View, session dfs.SessionID, commands []meta.Command) (inos []dfs.Ino, err error) {
+// Created returns the inodes that commands create.
+func Created(commands []meta.Command) (inos []dfs.Ino) {
 	for i := range commands {
 		if op, is := commands[i].Op.(*meta.Create); is {
 			inos = append(inos, op.Ino)
 		}
 	}
-	if len(inos) == 0 {
-		return nil, nil
-	}
-	s, _, err := v.Session(session)
-	return slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return !Owns(&s, ino) }), err
+	return inos
 }
 
 // Owns reports whether an inode number is reserved for a session.

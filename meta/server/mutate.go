@@ -198,12 +198,15 @@ func (m *mutation) lock(ctx context.Context) error {
 
 // adoptCreated records the leases on the inodes that the session has created in memory.
 func (m *mutation) adoptCreated(ctx context.Context) error {
-	var inos []dfs.Ino
-	err := m.l.s.node.LocalRead(func(v meta.View) (err error) {
-		inos, err = lease.Created(v, m.session, m.commands)
+	inos := lease.Created(m.commands)
+	if len(inos) == 0 {
+		return nil
+	}
+	if err := m.l.s.node.LocalRead(func(v meta.View) error {
+		s, _, err := v.Session(m.session) // with other numbers, a tenant could recall any lease
+		inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return !lease.Owns(&s, ino) })
 		return err
-	})
-	if err != nil || len(inos) == 0 {
+	}); err != nil {
 		return m.l.s.failure(err)
 	}
 	return m.l.leases.Adopt(ctx, m.session, inos)
