@@ -3,12 +3,14 @@
 package exclude
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"path"
 	"slices"
 	"strings"
 
+	"dfs"
 	"dfs/object"
 )
 
@@ -81,10 +83,14 @@ func Check(patterns [][]byte) error {
 func Matches(patterns [][]byte, name string) bool {
 	dir, stored := path.Split(name)
 	key := stored
-	if part, whole := object.KeyOf(stored); whole && part != "" {
-		key = part
+	if object.IsHashed(stored) {
+		key = stored[1:] // its key is unknown, so it counts as no dotfile
 	} else if object.IsEscaped(stored) {
-		key = stored[1:] // hashed or empty, and so no dotfile
+		for _, kind := range [...]uint32{dfs.TypeFile, dfs.TypeDir} {
+			if part, ok := object.PartOf(stored, kind, ""); ok {
+				key = cmp.Or(strings.TrimSuffix(part, "/"), stored[1:])
+			}
+		}
 	}
 	return slices.ContainsFunc(patterns, func(p []byte) bool {
 		last := key
