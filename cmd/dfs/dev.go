@@ -422,7 +422,7 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 
 // detachDead removes the mount of a run that has crashed.
 func detachDead(folder string) error {
-	if !errors.Is(syscall.Statfs(folder, &syscall.Statfs_t{}), syscall.ENOTCONN) {
+	if err := syscall.Statfs(folder, &syscall.Statfs_t{}); !errors.Is(err, syscall.ENOTCONN) && !errors.Is(err, syscall.ECONNABORTED) {
 		return nil
 	}
 	folder = filepath.Clean(folder)
