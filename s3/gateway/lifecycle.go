@@ -110,6 +110,8 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 // mayExpire refuses rules that would delete more than the caller's policies allow it to.
 func (r *request) mayExpire(c *lifecycle.Config) error {
 	gid, lacks := r.bucket.lackedGroup()
+	const abort = "s3:AbortMultipartUpload"
+	mayAbort := !r.limits.MayDeny(r.caller.GetId(), abort) && (r.bucket.member || !r.bucket.policy.MayDeny(r.caller.GetId(), abort))
 	for _, rule := range c.Rules {
 		may := func(version object.VersionID) bool {
 			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String(), anyVersion: version != 0} // only a star matches this key
@@ -119,7 +121,7 @@ func (r *request) mayExpire(c *lifecycle.Config) error {
 			return denied(fmt.Sprintf("Rules delete with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 		}
 		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) ||
-			rule.AbortIncompleteMultipartUpload != nil && r.limits.MayDeny(r.caller.Id, "s3:AbortMultipartUpload") {
+			rule.AbortIncompleteMultipartUpload != nil && !mayAbort {
 			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that does.", rule.KeyPrefix()))
 		}
 	}
