@@ -31,12 +31,9 @@ func bucketBelow(top string, s *mirrorpb.Settings, x *mirrorpb.Settings_Bucket) 
 	return b, nil
 }
 
-// putBucket also updates a bucket of that name on the same folder.
-func putBucket(ctx context.Context, conn *grpc.ClientConn, b *metapb.Bucket, how mode) error {
-	all, err := bucketsByName(ctx, conn)
-	switch have := all[b.Name]; {
-	case err != nil:
-		return err
+// putBucket updates have, the present bucket of that name, if it is on the same folder.
+func putBucket(ctx context.Context, conn *grpc.ClientConn, b, have *metapb.Bucket, how mode) error {
+	switch {
 	case have == nil:
 	case !bytes.Equal(have.Path, b.Path):
 		return status.Errorf(codes.FailedPrecondition, "%.200q has the name %s already", have.Path, b.Name)

@@ -258,11 +258,18 @@ func change(ctx context.Context, admin *adminclient.Client, fs *client.FS, top d
 	if len(s.Buckets) > 0 && failure == nil {
 		home, failure = pathOf(ctx, fs, top)
 	}
+	var present map[string]*metapb.Bucket
 	for _, x := range s.Buckets {
 		set("the bucket", unless(lift, x.Path), func(ctx context.Context, conn *grpc.ClientConn, _ uint64) error {
 			b, err := bucketBelow(home, s, x)
+			if err == nil && present == nil {
+				present, err = bucketsByName(ctx, conn)
+			}
 			if err == nil {
-				err = putBucket(ctx, conn, b, how)
+				err = putBucket(ctx, conn, b, present[b.Name], how)
+			}
+			if err != nil {
+				present = nil // the call may have taken effect, and may come again
 			}
 			if err != nil || lift {
 				return err
@@ -335,7 +342,9 @@ func setQuota(ctx context.Context, conn *grpc.ClientConn, folder uint64, q *mirr
 	} else if dfs.Ino(folder) != dfs.RootIno {
 		return false, status.Errorf(codes.FailedPrecondition, "that of %s %d would count in the whole cluster", strings.ToLower(req.Kind.String()), q.Number)
 	}
-	for pause := range wait.Backoff(10*time.Millisecond, time.Second) {
+	// The leader prepares one folder at a time, so each pause after it has finished adds to a failover.
+	for began := time.Now(); ; {
+		pause := min(time.Millisecond+time.Since(began)/16, time.Second)
 		if reply, err := adminpb.NewAdminClient(conn).SetQuota(ctx, req); err != nil || reply.Ready {
 			return false, err
 		} else if !waits || !wait.For(ctx, pause) {
