@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -72,11 +73,15 @@ func (k *Keeper) FlushArea(ctx context.Context, area dfs.Ino) (late []dfs.Sessio
 	return slices.Concat(leases.Flush(ctx, c), leases.Lapsed(c), leases.Abandoned(c)), nil
 }
 
-// CheckWholeRound fails with EBUSY if a file or tree of a snapshot lies in a mirror that may have half a round there.
+// CheckWholeRound fails with EBUSY if a file or tree of a snapshot overlaps a mirror that may have half a round there.
 func (k *Keeper) CheckWholeRound(v meta.View, snapshot uint64, top dfs.Ino) error {
 	s, err := v.Snapshot(snapshot)
-	if _, around := k.cfg.Copies().TornIn(v, &s, top); err == nil && around {
+	switch at, around := k.cfg.Copies().TornIn(v, &s, top); {
+	case err != nil || at == "":
+		return err
+	case around:
 		return fmt.Errorf("this was a mirror then, and may have half a round: take a snapshot mirror-… of 'dfs snapshot list --path': %w", dfs.EBUSY)
+	default:
+		return fmt.Errorf("the folder %q in it was a mirror then, and may have half a round: take the folders beside that, or a scheduled snapshot: %w", path.Base(at), dfs.EBUSY)
 	}
-	return err
 }

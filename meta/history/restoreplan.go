@@ -225,11 +225,15 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 			} else if err != nil {
 				return err
 			}
-			if refusal = k.refuseHalfRound(v, &plan, snapshot, old.Ino.Real()); refusal != nil {
-				return nil
+			if err := k.CheckWholeRound(v, snapshot, old.Ino.Real()); errors.Is(err, dfs.EBUSY) {
+				refusal = status.Error(codes.FailedPrecondition, err.Error())
+			} else if err != nil {
+				return err
 			}
 		}
-		refusal, err = k.spareTenants(v, &plan)
+		if refusal == nil {
+			refusal, err = k.spareTenants(v, &plan)
+		}
 		if at := k.cfg.Copies().Fenced(place.Path()); at != "" {
 			refusal = status.Errorf(codes.FailedPrecondition, "%q is read-only for a mirror. Nothing was changed: restore the folders beside it, or see 'dfs mirror promote'", at)
 		}
@@ -255,21 +259,6 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 		plan.Notes[i] = strings.ToValidUTF8(note, "?")
 	}
 	return plan, done, err
-}
-
-// refuseHalfRound keeps a restore within a promoted mirror to the snapshots of its rounds. A larger tree has no others, so it gets a note.
-func (k *Keeper) refuseHalfRound(v meta.View, plan *restorePlan, snapshot uint64, top dfs.Ino) error {
-	s, err := v.Snapshot(snapshot)
-	path, around := k.cfg.Copies().TornIn(v, &s, top)
-	if err != nil || path == "" {
-		return err
-	}
-	text := fmt.Sprintf("%q was a mirror then, and may have half a round: restore it from a snapshot mirror-… of 'dfs snapshot list --path'", path)
-	if around {
-		return status.Error(codes.FailedPrecondition, text)
-	}
-	plan.Notes = append(plan.Notes, text)
-	return nil
 }
 
 // checkNoPurge fails if a target has more purged files than the plan of its restore has named.

@@ -87,8 +87,15 @@ func snapshotToProto(s *meta.Snapshot) *adminpb.Snapshot {
 		Area: uint64(s.Area), Path: []byte(s.Path), Held: s.Held, Unflushed: s.Unflushed}
 }
 
+// shownIn is snapshotToProto for the list of an area.
+func (k *Keeper) shownIn(v meta.View, s *meta.Snapshot, area dfs.Ino) *adminpb.Snapshot {
+	x := snapshotToProto(s)
+	_, x.HalfRound = k.cfg.Copies().TornIn(v.Within(0), s, max(area, dfs.RootIno))
+	return x
+}
+
 // ListSnapshots lists a page of the snapshots of an inode's area, for a user. It leaves out the paths of then.
-func ListSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsReply, error) {
+func (k *Keeper) ListSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsReply, error) {
 	a, err := v.GetAttr(ino)
 	if err != nil {
 		return nil, err
@@ -98,7 +105,7 @@ func ListSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsRe
 	out := &adminpb.SnapshotsReply{More: len(list) > duty.AnswerEntries}
 	for i := range min(len(list), duty.AnswerEntries) {
 		list[i].Path = ""
-		out.Snapshots = append(out.Snapshots, snapshotToProto(&list[i]))
+		out.Snapshots = append(out.Snapshots, k.shownIn(v, &list[i], a.Area))
 	}
 	return out, err
 }
@@ -127,7 +134,7 @@ func (k *Keeper) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (
 			sizes, err = v.OnlyIn()
 		}
 		for i := range list {
-			if x := snapshotToProto(&list[i]); x.Number > req.After {
+			if x := k.shownIn(v, &list[i], dfs.Ino(out.Area)); x.Number > req.After {
 				x.Frees, out.Snapshots = sizes[x.Number], append(out.Snapshots, x)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dfs"
 	"dfs/meta"
@@ -31,7 +32,8 @@ func (l *Leader) CheckWhole(ctx context.Context, top dfs.Ino, snapshot uint64) e
 func (l *Leader) TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string, around bool) {
 	for _, c := range l.all() {
 		during := mayBeTorn(c, s.Number) || c.Kind == mirrorpb.Copy_PROMOTED && s.Number <= c.State.Snapshot
-		if !during || s.By == meta.MirrorAuthor || s.Time.Time().UnixNano() < c.AddedNanos || strings.HasPrefix(s.Name, "before-rejoin-") {
+		leftOut := s.Scheduled() && areaAt(c.Folder) != 0 // see finishClosing
+		if !during || leftOut || s.By == meta.MirrorAuthor || s.Time.Time().UnixNano() < c.AddedNanos || strings.HasPrefix(s.Name, "before-rejoin-") {
 			continue
 		}
 		for _, below := range [...]bool{false, true} {
@@ -41,6 +43,32 @@ func (l *Leader) TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string
 		}
 	}
 	return "", false
+}
+
+// SkipTorn returns the name to look up in a hidden folder of snapshots. Within a mirror, a time means the last whole round
+// before it, so it becomes the time of that. below is the rest of the caller's path, if known.
+func (l *Leader) SkipTorn(v meta.View, hidden dfs.Ino, name, below string) string {
+	if !hidden.IsHidden() || hidden.Slot() != dfs.SlotSnapshots || !strings.HasPrefix(name, "@") || len(l.all()) == 0 {
+		return name
+	}
+	v = v.Within(0)
+	place, err := v.TargetOf(hidden.Real(), below)
+	if err != nil { // the lookup meets any error itself
+		return name
+	}
+	deepest, _, err := v.Deepest(place)
+	if err != nil {
+		return name
+	}
+	list, _ := v.SnapshotsOf(deepest.Area)
+	for range list {
+		s, err := meta.PickSnapshot(list, name)
+		if _, around := l.TornIn(v, &s, deepest.Ino); err != nil || s.Name == name || !around {
+			break
+		}
+		name = s.Time.Time().Add(-time.Nanosecond).UTC().Format("@2006-01-02T15:04:05.000000000Z")
+	}
+	return name
 }
 
 // ShowsHalfRound reports whether an answer about today's files may be half old and half new. It is about a folder, and depends on
@@ -93,5 +121,5 @@ func overlap(v meta.View, mirror, ino dfs.Ino, below bool) (bool, error) {
 		return false, err
 	}
 	above, failure := top.Ancestors(dfs.RootIno, v.Latest)
-	return slices.ContainsFunc(above, func(f meta.Version) bool { return f.Ino == ino }), cmp.Or(err, failure)
+	return slices.ContainsFunc(above, func(f meta.Version) bool { return f.Ino == ino.Real() }), cmp.Or(err, failure)
 }

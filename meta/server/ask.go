@@ -66,7 +66,7 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 			}
 			return err
 		case *adminpb.Question_Snapshots:
-			answer, err = history.ListSnapshots(v, ino, about.Snapshots.After)
+			answer, err = l.history.ListSnapshots(v, ino, about.Snapshots.After)
 		case *adminpb.Question_Trash:
 			var list *adminpb.TrashReply
 			list, err = history.ListTrash(v, &cred, ino.Real(), about.Trash.Cookie, l.keeper.Gone())

@@ -143,14 +143,14 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		return s.lookupHiddenFolder(ctx, req)
 	}
 	if len(req.Path) > 0 && parent.IsHidden() && parent.Slot() == dfs.SlotSnapshots {
-		return lookupSnapshotWith(ctx, s, req)
+		return l.lookupSnapshotWith(ctx, req)
 	}
 	// The inode under the name is known only after the first read, and the second may find another one.
 	for under, contested := dfs.Ino(0), false; ; {
 		var attr dfs.Attr
 		var extents []dfs.Extent
 		err := s.read(ctx, func(v meta.View) (err error) {
-			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, duty.Name(req.Name))
+			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, l.mirrors.SkipTorn(v, parent, duty.Name(req.Name), ""))
 			if err == nil && (contested || req.Extents && attr.Ino == under) { // a file that one mount hands to another is read next
 				extents, err = allExtents(v, &attr)
 			}
@@ -189,14 +189,15 @@ func (s *Server) lookupHiddenFolder(ctx context.Context, req *metapb.LookupReque
 }
 
 // lookupSnapshotWith finds a snapshot that has a path, for a mount with at=.
-func lookupSnapshotWith(ctx context.Context, s *Server, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
+func (l *leadership) lookupSnapshotWith(ctx context.Context, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
 	var attr dfs.Attr
 	var rest string
-	err := s.group.ReadLong(ctx, func(v meta.View) (err error) {
+	err := l.s.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if len(req.Path) >= dfs.PathMax {
 			return dfs.ENAMETOOLONG
 		}
-		attr, rest, err = query.SnapshotWith(v.Within(rpc.Identity(ctx).Area), dfs.Ino(req.Parent).Real(), duty.Name(req.Name), string(req.Path))
+		name := l.mirrors.SkipTorn(v, dfs.Ino(req.Parent), duty.Name(req.Name), string(req.Path))
+		attr, rest, err = query.SnapshotWith(v.Within(rpc.Identity(ctx).Area), dfs.Ino(req.Parent).Real(), name, string(req.Path))
 		return err
 	})
 	if err == nil {

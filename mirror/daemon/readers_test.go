@@ -244,11 +244,23 @@ func TestNoCloneImportOrRestoreTakesHalfARound(t *testing.T) {
 			t.Errorf("the clone: %v, %v", reply, err)
 		}
 		half := must(callAdmin(ctx, target.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "half"}))
-		req.Nonce, req.Source = 2, []byte("/top/.dfs-snapshots/half")
-		must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req))
-		time.Sleep(time.Second)
-		if reply, err := callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req); !strings.Contains(fmt.Sprint(reply, err), "half a round") {
-			t.Errorf("the clone of a snapshot: %v, %v", reply, err)
+		hidden := dfs.Ino(target.top).In(dfs.SlotSnapshots)
+		byTime := must(target.fs.Lookup(ctx, root, hidden, time.Now().Format("@"+time.RFC3339)))
+		if byTime.Ino != must(target.fs.Lookup(ctx, root, hidden, "@latest")).Ino {
+			t.Error("a time does not lead to the last whole round")
+		}
+		for _, s := range must(callAdmin(ctx, target.site, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: target.top}})).Snapshots {
+			if s.HalfRound != (s.Name == "half") {
+				t.Errorf("the list has %v", s)
+			}
+		}
+		for _, from := range []string{"/top/.dfs-snapshots/half", "/.dfs-snapshots/half"} {
+			req.Nonce, req.Source = req.Nonce+1, []byte(from)
+			must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req))
+			time.Sleep(time.Second)
+			if reply, err := callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req); !strings.Contains(fmt.Sprint(reply, err), "half a round") {
+				t.Errorf("the clone of %s: %v, %v", from, reply, err)
+			}
 		}
 		for number, refused := range map[uint64]bool{half.Number: true, target.promote(id).Snapshot: false} {
 			err := target.admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {

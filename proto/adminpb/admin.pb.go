@@ -5125,7 +5125,8 @@ type Snapshot struct {
 	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`                            // the folder that it has; 0: the whole file system
 	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                             // of that folder then
 	Held          bool                   `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
-	Unflushed     bool                   `protobuf:"varint,9,opt,name=unflushed,proto3" json:"unflushed,omitempty"` // it may lack the last changes of a mount that did not write back in time
+	Unflushed     bool                   `protobuf:"varint,9,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                   // it may lack the last changes of a mount that did not write back in time
+	HalfRound     bool                   `protobuf:"varint,10,opt,name=half_round,json=halfRound,proto3" json:"half_round,omitempty"` // the path that was asked for lies in a mirror, and this is none of its whole rounds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5219,6 +5220,13 @@ func (x *Snapshot) GetHeld() bool {
 func (x *Snapshot) GetUnflushed() bool {
 	if x != nil {
 		return x.Unflushed
+	}
+	return false
+}
+
+func (x *Snapshot) GetHalfRound() bool {
+	if x != nil {
+		return x.HalfRound
 	}
 	return false
 }
@@ -8726,7 +8734,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x0fControlJobReply\"4\n" +
 	"\x06Target\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\"\xd5\x01\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"\xf4\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -8737,7 +8745,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x04area\x18\x06 \x01(\x04R\x04area\x12\x12\n" +
 	"\x04path\x18\a \x01(\fR\x04path\x12\x12\n" +
 	"\x04held\x18\b \x01(\bR\x04held\x12\x1c\n" +
-	"\tunflushed\x18\t \x01(\bR\tunflushed\"\xb0\x01\n" +
+	"\tunflushed\x18\t \x01(\bR\tunflushed\x12\x1d\n" +
+	"\n" +
+	"half_round\x18\n" +
+	" \x01(\bR\thalfRound\"\xb0\x01\n" +
 	"\x10SnapshotsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05sizes\x18\x02 \x01(\bR\x05sizes\x12,\n" +

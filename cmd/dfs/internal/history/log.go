@@ -85,6 +85,8 @@ func (g *verbs) versions(ctx context.Context, path string, hints io.Writer) ([]f
 	for _, s := range slices.Backward(snapshots) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
+		} else if s.HalfRound {
+			continue
 		}
 		old := filepath.Join(command.SnapshotsIn(folder), s.Name, rest) // a snapshot above may have the same name
 		if s.Area == 0 {

@@ -187,7 +187,7 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 	for i, s := range slices.Backward(list[:retention.At(list, timeOf, t)+1]) {
 		// A restore that is repeated within the named minute or day must not bring back what its first run replaced.
 		undo := i > 0 && strings.HasPrefix(s.Name, undoPrefix) && timeOf(s).After(begin)
-		if !undo && !timeOf(s).After(t) {
+		if !undo && !s.HalfRound && !timeOf(s).After(t) {
 			return s, nil
 		}
 	}
