@@ -17,11 +17,12 @@ import (
 // and of their session. Pebble gets each row once, unless a search needs it earlier.
 type Batch struct {
 	reader
-	batch  *pebble.Batch
-	rows   map[string]*row // all that the batch has read or written by key
-	kinds  []kind
-	bytes  int   // of all writes
-	failed error // see note
+	committed reader // without the batch
+	batch     *pebble.Batch
+	rows      map[string]*row // all that the batch has read or written by key
+	kinds     []kind
+	bytes     int   // of all writes
+	failed    error // see note
 }
 
 var _ meta.Table = (*Batch)(nil)
@@ -45,13 +46,16 @@ func (s *Store) Batch() *Batch {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	b := s.db.NewIndexedBatch()
-	return &Batch{reader: reader{src: b, recent: &s.recent}, batch: b, rows: map[string]*row{}}
+	return &Batch{reader: reader{src: b, recent: &s.recent}, committed: reader{src: s.db}, batch: b, rows: map[string]*row{}}
 }
 
 // Get implements meta.Reader.
 func (b *Batch) Get(key []byte) ([]byte, error) {
 	if r := b.rows[string(key)]; r != nil {
 		return r.value, nil
+	}
+	if err := b.recent.probe(key, &b.committed); err != nil {
+		return nil, b.note(err)
 	}
 	value, known := b.recent.get(key)
 	if !known {
@@ -124,7 +128,7 @@ func (b *Batch) write(key, value []byte) {
 	b.kinds[i].waiting = append(b.kinds[i].waiting, r)
 }
 
-func firstByte(key []byte) byte {
+func firstByte[K string | []byte](key K) byte {
 	if len(key) == 0 {
 		return 0
 	}

@@ -36,7 +36,7 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 	}
 	for i := range uint64(2000) {
 		if r.IntN(50) == 0 { // as if other rows had filled a generation
-			s.recent.old, s.recent.young = s.recent.young, nil
+			s.recent.age()
 		}
 		b := s.Batch()
 		next := map[string]string{}
@@ -138,5 +138,36 @@ func BenchmarkGetOfRowMadeAndDeletedOften(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestRisingKeysAreMissingWithoutASearchUntilTheyAreWritten(t *testing.T) {
+	dir, rng, want := t.TempDir(), rand.New(rand.NewPCG(1, 2)), map[string]string{}
+	s := mustOpen(t, dir)
+	defer func() { mustClose(t, s) }()
+	keyOf := func(n int) string { return fmt.Sprintf("k%04d", n) }
+	for n := 1; n < 300; n++ {
+		key := keyOf(max(0, n-rng.IntN(3)))
+		want[key] = strings.Repeat("v", 1+rng.IntN(recentRowBytes*5/4))
+		put(t, s, uint64(n), map[string]string{key: want[key]})
+		for range rng.IntN(3) {
+			s.recent.age()
+		}
+		if n%50 == 0 {
+			mustClose(t, s)
+			s = mustOpen(t, dir)
+		}
+		b := s.Batch()
+		for i := max(0, n-5); i < n+2; i++ {
+			if got, err := b.Get([]byte(keyOf(i))); err != nil || string(got) != want[keyOf(i)] {
+				t.Fatalf("after %d rows, row %d has %d bytes: %v", n, i, len(got), err)
+			}
+		}
+		if _, searched := s.recent.read.get([]byte(keyOf(n + 1))); searched {
+			t.Fatalf("Pebble was asked for row %d", n+1)
+		}
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
