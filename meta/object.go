@@ -129,6 +129,9 @@ func (r *KeyReader) Object(w *Way) (*row.Inode, error) {
 	if w.Deep() {
 		return nil, nil
 	}
+	if in, err := r.Named(w.Dir, w.Key); err != nil || in.StandsFor(w.Key, w.Key) {
+		return in, err // the plain name wins, so the escaped one needs no read
+	}
 	found, err := r.occupants(w.Dir, w.Key)
 	return found.object, err
 }
