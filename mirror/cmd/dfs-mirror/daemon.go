@@ -14,6 +14,7 @@ import (
 	"dfs/auth"
 	"dfs/internal/adminclient"
 	"dfs/internal/cli"
+	"dfs/internal/clock"
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/wait"
@@ -77,6 +78,7 @@ func (o *daemonOptions) complete(cmd *cobra.Command) (err error) {
 		return cli.Usagef("--masters (or %s) must be set", cli.EnvName("masters"))
 	}
 	o.Client.Masters, o.Client.Version, o.Client.Logger, o.Store = o.admin.Masters, cli.Version(), o.Logger, store.Open
+	o.Client.Clock = clock.Cheap()
 	return nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"dfs/client"
 	"dfs/internal/adminclient"
 	"dfs/internal/cli"
+	"dfs/internal/clock"
 	"dfs/internal/garbage"
 	"dfs/internal/transfer"
 	"dfs/mirror/ingest"
@@ -63,7 +64,7 @@ func serve(verb string) error {
 	host, _ := os.Hostname() // for people
 	fs, err := client.Dial(ctx, client.Config{
 		Masters: job.Masters, Keys: keys, Host: host, Version: cli.Version(), OpTimeout: max(job.Timeout, time.Minute), Atime: client.NoAtime,
-		DirtyBytes: 32 << 20, CacheBytes: 16 << 20, MetadataBytes: 24 << 20,
+		DirtyBytes: 32 << 20, CacheBytes: 16 << 20, MetadataBytes: 24 << 20, Clock: clock.Cheap(),
 	})
 	if err != nil {
 		return err
