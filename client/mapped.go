@@ -204,7 +204,7 @@ func (in *inode) store(ctx context.Context, s data.Stored) error {
 		return errors.Join(in.store(ctx, data.Stored{Off: s.Off, Data: s.Data[:half], Base: s.Base[:half]}),
 			in.store(ctx, data.Stored{Off: s.Off + int64(half), Data: s.Data[half:], Base: s.Base[half:]}))
 	}
-	for !fs.memory.Take(len(s.Data) + len(s.Base)) {
+	for !fs.memory.Take(0, len(s.Data)+len(s.Base)) {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (in *inode) dropStores() {
 	defer in.mu.Unlock()
 	for _, s := range in.data.Stores {
 		s.Entry.Free()
-		in.fs.memory.Give(len(s.Data) + len(s.Base))
+		in.fs.memory.Give(0, len(s.Data)+len(s.Base))
 	}
 	in.data.Stores = nil
 }
@@ -347,6 +347,6 @@ func (in *inode) applyStores(ctx context.Context) error {
 		in.noteFile(false)
 		s.Entry.Free()
 		in.mu.Unlock()
-		fs.memory.Give(len(s.Data) + len(s.Base))
+		fs.memory.Give(0, len(s.Data)+len(s.Base))
 	}
 }

@@ -20,7 +20,7 @@ func TestStoresAreAppliedOnce(t *testing.T) {
 		in.extents.Load(0, data.Forever, nil)
 		for i := range stores {
 			in.data.Stores = append(in.data.Stores, data.Stored{Off: int64(i), Data: []byte{byte(i + 1)}, Base: []byte{0}})
-			fs.memory.Take(2)
+			fs.memory.Take(0, 2)
 		}
 		var both sync.WaitGroup
 		for range 2 {

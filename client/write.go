@@ -233,8 +233,9 @@ func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64
 // dirty ones.
 //
 // +checklocks:in.mu
-func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *appender.Buffer) (n int, push, first bool) {
-	n, first = in.data.Write(p, off, in.attr.Change, in.fs.time, alloc)
+func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(dfs.Layout, int) *appender.Buffer) (n int, push, first bool) {
+	layout := in.attr.Layout
+	n, first = in.data.Write(p, off, in.attr.Change, in.fs.time, func(n int) *appender.Buffer { return alloc(layout, n) })
 	if n == 0 {
 		return 0, false, false
 	}

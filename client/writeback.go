@@ -125,27 +125,27 @@ func (fs *FS) awaitCommit(ctx context.Context) {
 }
 
 // alloc returns a buffer for dirty bytes, or nil if Config.DirtyBytes are in use.
-func (fs *FS) alloc(n int) *appender.Buffer {
-	if !fs.memory.Take(n) {
+func (fs *FS) alloc(l dfs.Layout, n int) *appender.Buffer {
+	if !fs.memory.Take(l, n) {
 		return nil
 	}
-	return fs.buffer(n)
+	return fs.buffer(l, n)
 }
 
 // allocOver is alloc for bytes that the budget has counted already. The caller gives those back
 // when they are in the buffer.
-func (fs *FS) allocOver(n int) *appender.Buffer {
-	fs.memory.Exceed(n)
-	return fs.buffer(n)
+func (fs *FS) allocOver(l dfs.Layout, n int) *appender.Buffer {
+	fs.memory.Exceed(l, n)
+	return fs.buffer(l, n)
 }
 
-func (fs *FS) buffer(n int) *appender.Buffer {
+func (fs *FS) buffer(l dfs.Layout, n int) *appender.Buffer {
 	if j := fs.life.Journal.Load(); j != nil {
-		return data.JournalBuffer(j, fs.memory, n)
+		return data.JournalBuffer(j, fs.memory, l, n)
 	}
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {
 		rpc.Free(b.Bytes)
-		fs.memory.Give(n)
+		fs.memory.Give(l, n)
 	})
 }
 

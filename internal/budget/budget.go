@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dfs"
 	"dfs/internal/wait"
 )
 
@@ -16,29 +17,39 @@ type Budget struct {
 
 	mu    sync.Mutex
 	used  int64
+	of    map[dfs.Layout]int64 // the parts of used; 0 has the stores into mappings
 	freed wait.News
 	all   *Shared // nil: none
 }
 
 // New returns a budget of so many bytes. all may be nil.
-func New(max int64, all *Shared) *Budget { return &Budget{max: max, all: all} }
+func New(max int64, all *Shared) *Budget {
+	return &Budget{max: max, all: all, of: map[dfs.Layout]int64{}}
+}
 
 // NewShared returns a bound of so many bytes.
 func NewShared(max int64) *Shared { return &Shared{max: max} }
 
-// Take takes n bytes if they are free. The first caller gets any number, so no client waits for the bytes of another one.
-func (b *Budget) Take(n int) bool {
+// sparePart is the part of the bound that a storage policy gets even if others have taken all. Their servers may be down or
+// full for hours. The bound is exceeded by two such parts at most.
+const sparePart = 16
+
+// Take takes n bytes for a policy if they are free. Its first caller gets any number, so no client waits for the bytes of another one.
+func (b *Budget) Take(l dfs.Layout, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used > 0 && (b.used+int64(n) > b.max || b.all.above(n, 1)) {
+	spare := b.max / sparePart
+	fits := b.used+int64(n) <= b.max || b.of[l] <= spare && b.used <= b.max+2*spare
+	if !fits || b.of[l] > 0 && b.all.above(n, 1) {
 		return false
 	}
-	b.addLocked(int64(n))
+	b.addLocked(l, int64(n))
 	return true
 }
 
 // +checklocks:b.mu
-func (b *Budget) addLocked(n int64) {
+func (b *Budget) addLocked(l dfs.Layout, n int64) {
+	b.of[l] += n
 	if b.used += n; b.all != nil {
 		b.all.used.Add(n)
 	}
@@ -53,17 +64,17 @@ func (b *Budget) Leave() {
 }
 
 // Exceed takes n bytes even if they are not free. The caller gives back as many soon.
-func (b *Budget) Exceed(n int) {
+func (b *Budget) Exceed(l dfs.Layout, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.addLocked(int64(n))
+	b.addLocked(l, int64(n))
 }
 
 // Give returns n bytes.
-func (b *Budget) Give(n int) {
+func (b *Budget) Give(l dfs.Layout, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.addLocked(-int64(n))
+	b.addLocked(l, -int64(n))
 	b.freed.Wake()
 }
 

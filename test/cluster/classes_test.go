@@ -233,3 +233,35 @@ func TestFullClassHarmsNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestClassThatIsDownStopsNoWriteToAnother(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Mem: true, Masters: 1, ChunkServers: 3})
+		hdds := c.addHardDisks()
+		cfg, _ := c.Access("u")
+		cfg.DirtyBytes = 8 << 20
+		fs, err := client.Dial(t.Context(), cfg)
+		c.ok(err)
+		defer fs.Close()
+		u := user{t, "u", fs}
+		u.givesPolicy(u.mkdir(dfs.RootIno, "cold"), coldLayout.String())
+		c.Kill(hdds[0])
+		c.Kill(hdds[1])
+		time.Sleep(10 * time.Second)
+		stuck := make(chan error)
+		go func() { stuck <- fs.WriteFile(t.Context(), root, "/cold/f", content(1, 12<<20), 0o644) }()
+		time.Sleep(2 * time.Second)
+		is(u, "dirty bytes", fs.Stats().DirtyBytes, cfg.DirtyBytes)
+
+		began := time.Now()
+		u.writeFile("/hot", content(2, 6<<20))
+		user{t, "other", c.Client()}.reads("/hot", content(2, 6<<20))
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the other class has waited for %v", took)
+		}
+		c.Restart(hdds[0])
+		c.Restart(hdds[1])
+		c.ok(<-stuck)
+	})
+}

@@ -28,6 +28,7 @@ var table = []row{
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/era internal/redundancy internal/workfolder", "."},
 	{"internal/evicted", "."},
+	{"internal/budget", ". internal/wait"},
 	{"internal/exclude", ". object"},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
 	{"internal/reach", ". rpc proto/metapb internal/wait"},

@@ -134,11 +134,11 @@ func TestExtentListAgreesWithAnArray(t *testing.T) {
 
 func TestBudgetLetsTheFirstTakeAnything(t *testing.T) {
 	b := budget.New(10, nil)
-	if !b.Take(20) || b.Take(1) {
+	if !b.Take(0, 20) || b.Take(0, 1) {
 		t.Error("the first must get its bytes, the second none")
 	}
-	b.Give(20)
-	if !b.Take(10) || b.Take(1) {
+	b.Give(0, 20)
+	if !b.Take(0, 10) || b.Take(0, 1) {
 		t.Error("the bound does not hold")
 	}
 }

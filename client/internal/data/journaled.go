@@ -8,11 +8,11 @@ import (
 )
 
 // JournalBuffer returns a buffer for dirty bytes in the journal.
-func JournalBuffer(j *journal.Journal, memory *budget.Budget, n int) *appender.Buffer {
+func JournalBuffer(j *journal.Journal, memory *budget.Budget, l dfs.Layout, n int) *appender.Buffer {
 	e := j.Take(n)
 	b := appender.NewBuffer(e.Buffer, func(*appender.Buffer) {
 		e.Free()
-		memory.Give(n)
+		memory.Give(l, n)
 	})
 	b.Entry = e
 	return b
