@@ -181,6 +181,9 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Staging:   &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:      func(path string, err error) error { j.lose(path, err); return nil },
 	})
+	if err == nil && j.unsure.Load() {
+		j.markUnfinished(ctx)
+	}
 	if err == nil {
 		err = j.checkAside(ctx)
 	}
@@ -227,6 +230,7 @@ func (j *job) source(from origin) tree.Source {
 				if err := sink(ctx, &held.Record); err != nil {
 					return err
 				}
+				j.markUnfinished(ctx)
 				j.noteCopy(held, &j.top)
 				held = nil
 			}

@@ -370,9 +370,14 @@ func restores(r *rig) {
 	})
 	r.is(errors.Is(err, context.Canceled), true)
 	killed.Rate, killed.NewReaders = 0, true
+	other := killed
+	other.At = time.Unix(15, 0)
+	_, err = Restore(r.Context(), r.fs, other, nil, r.listen())
+	r.is(strings.Contains(fmt.Sprint(err), "was not finished"), true)
 	for _, want := range []string{"settings", ""} {
 		r.is(string(must(Restore(r.Context(), r.fs, killed, nil, r.listen())).Settings), want)
 	}
+	r.is(must(r.fs.ListXattr(r.Context(), root, must(r.fs.Lstat(r.Context(), "/killed")).Ino)), "[]")
 
 	r.sh("printf damage | dd of=$(find data -type f -size +90k) bs=1k seek=50 conv=notrunc")
 	r.spec.At, r.spec.Exclude = time.Time{}, nil

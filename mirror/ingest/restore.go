@@ -142,6 +142,9 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.walk(ctx, func(e *entry) error { top = e; return found }); !errors.Is(err, found) {
 		return err
 	}
+	if err := b.refuseHalfResult(ctx, top); err != nil {
+		return err
+	}
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
 	if b.Delete && b.ownIDs && b.targetHasFiles() && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
 		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
@@ -253,7 +256,7 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 				return err
 			}
 		}
-		if r.Kind == tree.Enter && r.ID != 0 {
+		if e.dropMark(); r.Kind == tree.Enter && r.ID != 0 {
 			e.identity = fmt.Sprint(r.ID)
 		}
 		skip := leftOut > 0 || r.Name != "" && e.excluded()
@@ -277,6 +280,9 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
 	return b.walk(ctx, func(e *entry) error {
+		if e.partOf != "" && e.in != nil && e.Kind == tree.Enter {
+			b.lose(e.path(), fmt.Errorf("it may lack files, because its restore from the backup %.8s was not finished then", cli.Printable(e.partOf)))
+		}
 		if e.Kind == tree.Put {
 			e.version = top + e.path()
 		}

@@ -1,0 +1,54 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/mirror/tree"
+)
+
+// Backups go on during a restore, so the newest one may have half its result. A repeated command would take that, find
+// nothing to do, and succeed. So the target names the backup until it has all of it, and a backup of the target does too.
+
+// restoringXattr has the id of that backup. It goes when the top gets the attributes of its record, which is the last step.
+const restoringXattr = dfs.XattrTrusted + "dfs.restoring"
+
+func isRestoring(x tree.Xattr) bool { return x.Name == restoringXattr }
+
+// markUnfinished does without the mark if the target refuses it, as one that chattr protects.
+func (j *job) markUnfinished(ctx context.Context) {
+	if j.backup == "" || j.DryRun {
+		return
+	}
+	if err := j.fs.SetXattr(ctx, root, j.top.Ino, restoringXattr, []byte(j.backup), 0); err != nil {
+		j.note("if you repeat this restore, add --id %.8s: a newer backup may have only a part of it", j.backup)
+	}
+}
+
+// dropMark keeps the mark of a backup's folder out of the target.
+func (e *entry) dropMark() {
+	if i := slices.IndexFunc(e.Xattrs, isRestoring); i >= 0 {
+		e.partOf = string(e.Xattrs[i].Value)
+		e.Xattrs = slices.Delete(slices.Clone(e.Xattrs), i, i+1)
+	}
+}
+
+// refuseHalfResult wants an id if an unfinished restore has taken another backup than the chosen one.
+func (b *backup) refuseHalfResult(ctx context.Context, top *entry) error {
+	earlier := top.partOf
+	if len(b.missing) == 0 {
+		if mark, err := b.fs.GetXattr(ctx, root, b.top.Ino, restoringXattr); err == nil && string(mark) != b.snapshot.ID.String() {
+			earlier = string(mark)
+		} else if err != nil && !errors.Is(err, dfs.ENODATA) {
+			return err
+		}
+	}
+	if b.ID != "" || earlier == "" || earlier == b.snapshot.ID.String() {
+		return nil
+	}
+	return cli.Refusedf("a restore of the backup %.8s into this folder was not finished, and later backups may have only a part of its files. Nothing was changed: go on with --id %.8[1]s, or take the other one with --id %.8s",
+		cli.Printable(earlier), b.snapshot.ID)
+}
