@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,8 @@ type policyView struct {
 	WritesAt  int    `json:"writes_at"` // servers that must be up for writes
 	Overhead  string `json:"overhead"`  // raw bytes for one byte of data
 	Fragments int    `json:"fragments"`
+
+	StoredAs []string `json:"stored_as,omitempty"` // other policies that data of the file has, as after aging
 }
 
 func newPolicyView(path string, names dfs.Classes, l dfs.Layout) policyView {
@@ -64,16 +67,40 @@ func newPolicyGet(g *global) *cobra.Command {
 		Example: "  dfs policy get /mnt/dfs/home",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			where, err := g.fetchWhere(cmd.Context(), args[0], fromRoot, 0, 1)
+			v, err := g.policyOf(cmd.Context(), args[0], fromRoot)
 			if err != nil {
 				return err
 			}
-			v := newPolicyView(args[0], where.classes, where.layout)
+			for _, other := range v.StoredAs {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: it has data that is stored as %s: see 'dfs where -o wide' and 'dfs policy age'\n", other)
+			}
 			return g.Emit(cmd, v, v.table(), nil)
 		},
 	}
 	command.RootFlag(cmd, &fromRoot)
 	return cmd
+}
+
+// policyOf reads all extents of a file, because it survives only what its least safe data does.
+func (g *global) policyOf(ctx context.Context, path string, fromRoot bool) (v policyView, _ error) {
+	for off := uint64(0); ; {
+		where, err := g.fetchWhere(ctx, path, fromRoot, off, command.WhereMax)
+		if err != nil {
+			return v, err
+		} else if off == 0 {
+			v = newPolicyView(path, where.classes, where.layout)
+		}
+		for _, l := range where.others {
+			if name := where.classes.Policy(l); !slices.Contains(v.StoredAs, name) {
+				v.StoredAs, v.Survives = append(v.StoredAs, name), min(v.Survives, l.Parity())
+			}
+		}
+		if !where.More || len(where.Extents) == 0 {
+			return v, nil
+		}
+		last := where.Extents[len(where.Extents)-1]
+		off = last.Off + uint64(last.Len)
+	}
 }
 
 func newPolicySet(g *global) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 // whereView is the schema of `dfs where -o json`.
 type whereView struct {
 	layout  dfs.Layout
+	others  []dfs.Layout // that the extents have beside it
 	classes dfs.Classes
 
 	Schema  string       `json:"schema"` // dfs.where/v1
@@ -92,6 +94,9 @@ func (g *global) fetchWhere(ctx context.Context, path string, fromRoot bool, off
 	}
 	v.Policy = v.classes.Policy(v.layout)
 	for _, e := range reply.Extents {
+		if l := dfs.PG(e.Pg).Layout(); l != v.layout && !slices.Contains(v.others, l) {
+			v.others = append(v.others, l)
+		}
 		group := fmt.Sprintf("%s/%d", v.classes.Policy(dfs.PG(e.Pg).Layout()), dfs.PG(e.Pg).Bucket())
 		x := extentView{Off: e.Off, Len: e.Len, Chunk: dfs.ChunkID(e.Chunk).String(), Record: e.Record, Group: group, Sealed: e.Sealed}
 		for _, f := range e.Fragments {
@@ -126,6 +131,9 @@ func (v *whereView) table() command.Table {
 
 func (v *whereView) print(w io.Writer, wide bool) {
 	fmt.Fprintf(w, "%s: %s, inode %d, %s, policy %s, map epoch %d\n", cli.Printable(v.Path), v.Type, v.Ino, text.Bytes(v.Size), v.Policy, v.Epoch)
+	for _, l := range v.others {
+		fmt.Fprintf(w, "it has data that is stored as %s\n", v.classes.Policy(l))
+	}
 	if len(v.Extents) > 0 {
 		v.table().Print(w, wide)
 	}

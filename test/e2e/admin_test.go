@@ -281,6 +281,24 @@ func adminPolicy(t *testing.T, c *cluster, m *mount) {
 	c.says(t, 5, "has ended", "jobs", "pause", v.Job)
 	c.says(t, 5, "repair-rate", "jobs", "cancel", "repair")
 	c.says(t, 1, "there is no job", "jobs", "resume", "999")
+	adminAging(t, c, filepath.Join(m.dir, "aging"))
+}
+
+func adminAging(t *testing.T, c *cluster, dir string) {
+	file := filepath.Join(dir, "f")
+	must(t, os.Mkdir(dir, 0o755))
+	must(t, writeSynced(file, []byte(strings.Repeat("x", 1<<20))))
+	c.says(t, 0, "2 lost servers", "policy", "get", file)
+	c.says(t, 0, "", "policy", "age", dir, "--after", "1s", "ec=2+1", "--yes")
+	must(t, eventually(healthyTimeout, "aging", func() error {
+		var v struct{ Survives int }
+		if c.asJSON(t, "dfs.policy/v1", &v, "policy", "get", file); v.Survives != 1 {
+			return fmt.Errorf("the file survives %d losses", v.Survives)
+		}
+		return nil
+	}))
+	c.says(t, 0, "stored as ec=2+1", "where", file)
+	c.says(t, 0, "", "policy", "age", dir, "--off")
 }
 
 func adminDrill(t *testing.T, c *cluster) {
