@@ -263,6 +263,7 @@ type Stats struct {
 	Rewritten   uint64 // pieces that had to be written again
 	ServerFails uint64 // streams that broke or stalled
 	ServerSlow  uint64 // times that a server was left out because it was slow
+	Links       uint64 // streams that were opened to servers
 	Lanes       uint64 // opened beside the first of a layout
 
 	AppendTime time.Duration // sum of the times from a record's sending to its last answer

@@ -27,6 +27,7 @@ const (
 // lane is an open chunk, and the pieces that wait for it. Appender.mu guards it.
 type lane struct {
 	*layoutQueue
+	strand int // see strands; it never changes
 
 	queue       []*Piece // of state queued, in order
 	queuedBytes int
@@ -75,7 +76,7 @@ type stream struct {
 
 // +checklocks:a.mu
 func (a *Appender) addLaneLocked(q *layoutQueue) *lane {
-	l := &lane{layoutQueue: q}
+	l := &lane{layoutQueue: q, strand: len(q.lanes) % strands}
 	q.lanes, a.lanes = append(q.lanes, l), append(a.lanes, l)
 	return l
 }

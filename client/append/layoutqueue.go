@@ -275,6 +275,6 @@ func (a *Appender) send(r *record) {
 		if id == 0 || r.chained && i != int(c.chain[0].Fragment) {
 			continue
 		}
-		a.link(linkKey{id, r.chained, c.era}, c.addrs[i]).send(&outgoing{rec: r, position: i, fragment: fragments[i]})
+		a.link(linkKey{id, r.chained, c.era, c.lane.strand}, c.addrs[i]).send(&outgoing{rec: r, position: i, fragment: fragments[i]})
 	}
 }

@@ -35,7 +35,12 @@ type linkKey struct {
 	server  dfs.NodeID
 	chained bool
 	era     uint64
+	strand  int // of the lane
 }
+
+// strands is how many links to one server the lanes share. One goroutine at each end encrypts and checks all bytes of a link,
+// so a single one would hold a server with dozens of disks to the speed of one core.
+const strands = 8
 
 // eraRecords is after how many records new chunks take new links, and the old links become idle. That is 256 GiB at most.
 // Package rpc breaks a connection whose TLS key has encrypted much more, which would look like a failure of the server.
@@ -86,6 +91,7 @@ func (a *Appender) link(id linkKey, addr string) *link {
 		return l
 	}
 	a.links[id] = l
+	a.stats.Links++
 	a.wg.Go(l.run)
 	return l
 }

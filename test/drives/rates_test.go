@@ -55,6 +55,13 @@ func TestStreamsInOneChunkTakeTurns(t *testing.T) {
 	})
 }
 
+func TestLargeServersGetSeveralConnections(t *testing.T) {
+	shape{model: ssd, servers: 3, disks: 12, policy: "copies=3"}.run(t, func(r *rig) {
+		_, x := r.write(1, 128*mib)
+		r.atLeast("connections", float64(x.Append.Links), 8) // one to each server, and one for its chains, would be 6
+	})
+}
+
 func TestReadAheadDoesNotGrowWhileNoReadWaits(t *testing.T) {
 	shape{model: Model{Rate: 500 * mib}, servers: 3, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
 		const read = 96 * mib
