@@ -153,7 +153,7 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		}
 		if other[at] {
 			p.addReader("the %s %q, because %q is another folder today", kind, name, at)
-		} else if old.IsDir() && (!now.IsDir() || r.HasPolicy && r.Made > s.Time.Sec || r.Cred != nil && then.CouldReach(old.Ino, r.Cred) != nil) {
+		} else if old.IsDir() && (!now.IsDir() || len(r.Policy) > 0 && r.Made > s.Time.Sec || r.Cred != nil && then.CouldReach(old.Ino, r.Cred) != nil) {
 			p.addReader("the %s %q, which is newer than the snapshot", kind, name)
 		}
 		return nil
@@ -182,7 +182,7 @@ type S3Root struct {
 	Folder     dfs.Ino // that it follows; 0: it has only the path
 	Made       int64
 	Cred       *dfs.Cred // nil for a bucket, whose policy can let anybody in
-	HasPolicy  bool      // of a bucket
+	Policy     []byte    // of a bucket
 }
 
 // EachS3Root calls fn for all keys and buckets, with their paths of today.
@@ -191,11 +191,11 @@ func EachS3Root(v meta.View, fn func(S3Root) error) error {
 	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, key)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(key.Actor.GetFolder()), string(key.Actor.GetPath()))
-		return true, cmp.Or(err, pathErr, fn(S3Root{key.Name, at, dfs.Ino(key.Actor.GetFolder()), key.Made, new(rpc.CredFromProto(key.Actor.GetCred())), false}))
+		return true, cmp.Or(err, pathErr, fn(S3Root{key.Name, at, dfs.Ino(key.Actor.GetFolder()), key.Made, new(rpc.CredFromProto(key.Actor.GetCred())), nil}))
 	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
 		err := proto.Unmarshal(e.Value, bucket)
 		at, pathErr := keys.PathOf(v.Within(0), dfs.Ino(bucket.Folder), string(bucket.Path))
-		return true, cmp.Or(err, pathErr, fn(S3Root{bucket.Name, at, dfs.Ino(bucket.Folder), bucket.Made, nil, len(bucket.Settings[object.PolicySetting]) > 0}))
+		return true, cmp.Or(err, pathErr, fn(S3Root{bucket.Name, at, dfs.Ino(bucket.Folder), bucket.Made, nil, bucket.Settings[object.PolicySetting]}))
 	}))
 }
 

@@ -67,6 +67,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return nil, dfs.EINVAL
 	} else if req.InMirror {
 		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
+	} else if req.Published {
+		return &mirrorpb.DeltaReply{}, l.refusePublished(ctx, cred, folder)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

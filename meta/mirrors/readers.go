@@ -15,6 +15,7 @@ import (
 	"dfs/meta/history"
 	"dfs/meta/row"
 	"dfs/object"
+	"dfs/object/policy"
 	"dfs/proto/mirrorpb"
 )
 
@@ -51,7 +52,41 @@ func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorp
 			out.GatesAbove = text
 		}
 	}
+	if err == nil && kind == mirrorpb.Copy_MIRROR {
+		out.Published, err = isPublished(v, folder)
+	}
 	return err
+}
+
+// isPublished reports whether a folder lies in a bucket whose policy admits guests. They act as its owner, often root, so
+// the modes of a copy would not keep them out.
+func isPublished(v meta.View, folder dfs.Ino) (is bool, _ error) {
+	at, err := delta.Paths(v, dfs.RootIno, func() error { return nil })(folder)
+	if err != nil {
+		return false, err
+	}
+	err = history.EachS3Root(v, func(r history.S3Root) error {
+		if len(r.Policy) > 0 && contains(path.Clean("/"+r.Path), at) {
+			p, unreadable := policy.ParseStored(r.Policy, r.Name)
+			is = is || unreadable != nil || p.Allows()
+		}
+		return nil
+	})
+	return is, err
+}
+
+// refusePublished fails with EBUSY for such a folder.
+func (l *Leader) refusePublished(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {
+	if cred.UID != 0 {
+		return dfs.EPERM
+	}
+	return l.group.ReadLong(ctx, func(v meta.View) error {
+		is, err := isPublished(v, folder)
+		if is {
+			return dfs.EBUSY
+		}
+		return err
+	})
 }
 
 // grants is for a copy that matches folders by their names. It could fill one tenant's folder with the files of another.
@@ -122,7 +157,7 @@ func addNewer(v meta.View, req *mirrorpb.GrantsRequest, out *mirrorpb.GrantsRepl
 	}
 	err = cmp.Or(err, mountsErr, history.EachS3Root(v, func(r history.S3Root) error {
 		at, err := v.Walk(dfs.RootIno, r.Path)
-		if err == nil && r.Made > since && (r.HasPolicy || r.Cred != nil && r.Cred.UID != at.UID && at.Ino != dfs.RootIno) {
+		if err == nil && r.Made > since && (len(r.Policy) > 0 || r.Cred != nil && r.Cred.UID != at.UID && at.Ino != dfs.RootIno) {
 			add(at.Ino, path.Clean("/"+r.Path))
 		}
 		return meta.FailureOf(err)

@@ -117,6 +117,9 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 		return w.repo.CheckBase(ctx, *parent)
 	}
 	tags := append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number))
+	if behind := time.Duration(r.to.BehindNanos).Round(time.Second); behind > 0 {
+		tags = append(tags, restic.BehindTag+behind.String())
+	}
 	if r.ClosedAbove {
 		tags = append(tags, restic.PrivateTag, restic.AboveTag+r.GatesAbove)
 	}

@@ -16,7 +16,9 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/client/objects"
+	"dfs/internal/transfer"
 	"dfs/internal/virtualtime"
+	"dfs/mirror/ingest"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -374,5 +376,32 @@ func TestS3ShowsNoHalfRound(t *testing.T) {
 		if target.now(id); during != "[top/large top/none list]" || refused() != nil {
 			t.Errorf("refused during the round: %s, and after it: %s", during, refused())
 		}
+	})
+}
+
+func TestPrivateSourceEntersNoBucketWithGuestsUnasked(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		ctx := t.Context()
+		must(source.fs.SetAttr(ctx, root, dfs.Ino(source.top), client.SetAttr{Mode: new(uint32(0o700))}))
+		check(source.fs.Sync(ctx))
+		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			public := `{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}}`
+			b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/"), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
+			return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Copied: true})).Errno).Err()
+		}))
+		id := target.follow(source, false, 0)
+		target.fails(id, "admits guests")
+		target.order(id, mirrorpb.ControlRequest_ACCEPT)
+		target.has(target.now(id).Snapshot, source.tree(0))
+
+		private := t.TempDir()
+		check(os.Chmod(private, 0o700))
+		job := transfer.Job{Source: []byte(private), Path: []byte("/new"), Manifest: []byte(t.TempDir())}
+		if err := ingest.Import(ctx, target.fs, job, func(transfer.Event) {}); !strings.Contains(fmt.Sprint(err), "admits guests") {
+			t.Errorf("the import: %v", err)
+		}
+		job.NewReaders = true
+		check(ingest.Import(ctx, target.fs, job, func(transfer.Event) {}))
 	})
 }

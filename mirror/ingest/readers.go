@@ -3,6 +3,7 @@ package ingest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"dfs/mirror/restic"
 	"dfs/mirror/settings"
 	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
 )
 
 // A file is often protected only by the folders above it. This file keeps a job from giving it new readers unnoticed.
@@ -214,6 +216,7 @@ func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 // source's top, and of those folders.
 func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
 	j.standsIn = len(closedBy) > 0 && j.top.UID == 0 || len(j.Only) > 0 && len(j.missing) > 0
+	j.hidden = len(closedBy) > 0
 	j.private = len(closedBy) > 0 && !j.NewReaders && !j.isClosed(ctx, j.top, owner)
 	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
 		j.keeper = owner
@@ -227,6 +230,9 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 	const next = "Nothing was changed: name a new folder, or add --allow-new-readers"
 	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
 		return nil
+	}
+	if err := j.checkGuests(ctx, top, note); err != nil {
+		return err
 	}
 	if !j.madeTop {
 		if err := j.mayFill(ctx, top, &j.top); isFatal(err) {
@@ -254,6 +260,25 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 		top.Mode, top.UID, top.Xattrs = top.Mode&^0o077, j.keeper, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
 	default:
 		return cli.Refusedf("a folder above the original keeps some users out, and they may enter the target. %s", next)
+	}
+	return nil
+}
+
+// checkGuests keeps a private source out of a bucket that admits guests, unless the target is that source or its copy.
+func (j *job) checkGuests(ctx context.Context, top *entry, note func(string, ...any)) error {
+	if j.NewReaders || j.kinship(top, &j.top) == same {
+		return nil
+	}
+	const why = "the target lies in a bucket whose policy admits guests as its owner"
+	_, err := j.fs.Ask(ctx, root, j.top.Ino, questionOf(&mirrorpb.DeltaRequest{Published: true}))
+	switch errno, answered := errors.AsType[dfs.Errno](err); {
+	case !answered || errno == dfs.ETIMEDOUT || errno == dfs.EIO:
+		return err
+	case errno != dfs.EBUSY: // older masters do not know the question
+	case j.hidden || !folder.GateOf(&top.Inode).AdmitsAll(access.Exec):
+		return cli.Refusedf("the source keeps some users out, and %s. No file was copied: name another folder, or add --allow-new-readers", why)
+	default:
+		note("%s, so they may read private files too", why)
 	}
 	return nil
 }

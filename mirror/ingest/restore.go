@@ -209,7 +209,12 @@ func (b *backup) leftOut(ctx context.Context, at string) bool {
 }
 
 func describe(s restic.Snapshot) string {
-	return fmt.Sprintf("the backup %.8s of %s at %s", s.ID, cli.Printable(s.Path), s.Time.Local().Format(time.DateTime+"Z07:00"))
+	const layout = time.DateTime + "Z07:00"
+	text := fmt.Sprintf("the backup %.8s of %s at %s", s.ID, cli.Printable(s.Path), s.Time.Local().Format(layout))
+	if behind, err := time.ParseDuration(s.Tag(restic.BehindTag)); err == nil {
+		text += ", which has a mirror's files as of " + s.Time.Add(-behind).Local().Format(layout)
+	}
+	return text
 }
 
 func (b *backup) choose(all []restic.Snapshot) (none restic.Snapshot, _ error) {

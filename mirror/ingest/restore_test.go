@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"dfs/mirror/restic"
 	"dfs/mirror/tree"
@@ -29,5 +30,12 @@ func TestMemoryOfEnteredFoldersFollowsTheirNumber(t *testing.T) {
 	}
 	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 20<<20 {
 		t.Errorf("they take %d bytes", after.TotalAlloc-before.TotalAlloc)
+	}
+}
+
+func TestBackupOfAMirrorNamesTheTimeOfItsFiles(t *testing.T) {
+	s := restic.Snapshot{Time: time.Date(2026, 1, 9, 12, 0, 0, 0, time.Local), Tags: []string{restic.BehindTag + "48h0m0s"}}
+	if got := describe(s); !strings.Contains(got, "as of 2026-01-07 12:00:00") {
+		t.Error(got)
 	}
 }

@@ -35,9 +35,15 @@ const PrivateTag = "dfs-private"
 const AboveTag = "dfs-above="
 
 // Above returns the value of that tag, if there is one.
-func (s *Snapshot) Above() string {
+func (s *Snapshot) Above() string { return s.Tag(AboveTag) }
+
+// BehindTag begins the tag of a backup that has copied a mirror. It says how old that was, such as 5m0s.
+const BehindTag = "dfs-behind="
+
+// Tag returns what follows a prefix in a tag, if there is one.
+func (s *Snapshot) Tag(prefix string) string {
 	for _, tag := range s.Tags {
-		if value, is := strings.CutPrefix(tag, AboveTag); is {
+		if value, is := strings.CutPrefix(tag, prefix); is {
 			return value
 		}
 	}

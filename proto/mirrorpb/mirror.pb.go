@@ -451,6 +451,7 @@ type DeltaRequest struct {
 	InMirror      bool                   `protobuf:"varint,8,opt,name=in_mirror,json=inMirror,proto3" json:"in_mirror,omitempty"`          // by a mount: no changes, but EBUSY if the top is in a mirror
 	Flush         bool                   `protobuf:"varint,9,opt,name=flush,proto3" json:"flush,omitempty"`                                // by root: no changes, but EBUSY if a mount that sees the top does not write back
 	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
+	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -553,6 +554,13 @@ func (x *DeltaRequest) GetFromExclude() *Patterns {
 		return x.FromExclude
 	}
 	return nil
+}
+
+func (x *DeltaRequest) GetPublished() bool {
+	if x != nil {
+		return x.Published
+	}
+	return false
 }
 
 type Patterns struct {
@@ -2670,6 +2678,7 @@ type HoldReply struct {
 	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                            // the newest one
 	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`           // from this snapshot on, the folder is read-only; 0: it is not
 	Rewound       bool                   `protobuf:"varint,16,opt,name=rewound,proto3" json:"rewound,omitempty"`                               // it has never had the first snapshot of keep, as after a return to an image of its disks
+	Published     bool                   `protobuf:"varint,17,opt,name=published,proto3" json:"published,omitempty"`                           // a mirror lies in a bucket whose policy admits guests
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2798,6 +2807,13 @@ func (x *HoldReply) GetDemotedAt() uint64 {
 func (x *HoldReply) GetRewound() bool {
 	if x != nil {
 		return x.Rewound
+	}
+	return false
+}
+
+func (x *HoldReply) GetPublished() bool {
+	if x != nil {
+		return x.Published
 	}
 	return false
 }
@@ -3823,7 +3839,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xac\x02\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xca\x02\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3835,7 +3851,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\tin_mirror\x18\b \x01(\bR\binMirror\x12\x14\n" +
 	"\x05flush\x18\t \x01(\bR\x05flush\x12:\n" +
 	"\ffrom_exclude\x18\n" +
-	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\"\x1e\n" +
+	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\x12\x1c\n" +
+	"\tpublished\x18\v \x01(\bR\tpublished\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
@@ -4107,7 +4124,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05trash\x18\x02 \x01(\v2\x1d.dfs.mirror.v1.Settings.TrashR\x05trash\x12<\n" +
 	"\bschedule\x18\x03 \x01(\v2 .dfs.mirror.v1.Settings.ScheduleR\bschedule\x12\x1c\n" +
 	"\tsubvolume\x18\x04 \x01(\bR\tsubvolume\"\x0e\n" +
-	"\fInheritReply\"\xd4\x03\n" +
+	"\fInheritReply\"\xf2\x03\n" +
 	"\tHoldReply\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x121\n" +
 	"\acreated\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\acreated\x12\x12\n" +
@@ -4125,7 +4142,8 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\tR\tauthority\x12\x1d\n" +
 	"\n" +
 	"demoted_at\x18\a \x01(\x04R\tdemotedAt\x12\x18\n" +
-	"\arewound\x18\x10 \x01(\bR\arewound\"\x95\n" +
+	"\arewound\x18\x10 \x01(\bR\arewound\x12\x1c\n" +
+	"\tpublished\x18\x11 \x01(\bR\tpublished\"\x95\n" +
 	"\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
