@@ -67,7 +67,7 @@ func TestJobs(t *testing.T) {
 		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
 		"givesAnotherGroupNoRights": givesAnotherGroupNoRights, "seesStoresBelowAnOverlay": seesStoresBelowAnOverlay,
-		"sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
+		"takesNoHalfRestoreForWhole": takesNoHalfRestoreForWhole, "sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
 		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -142,7 +142,7 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.walk(ctx, func(e *entry) error { top = e; return found }); !errors.Is(err, found) {
 		return err
 	}
-	if err := b.refuseHalfResult(ctx, top); err != nil {
+	if err := b.refuseHalfResult(ctx); err != nil {
 		return err
 	}
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
@@ -286,7 +286,7 @@ func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
 	return b.walk(ctx, func(e *entry) error {
 		if e.partOf != "" && e.in != nil && e.Kind == tree.Enter {
-			b.lose(e.path(), fmt.Errorf("it may lack files, because its restore from the backup %.8s was not finished then", cli.Printable(e.partOf)))
+			b.skip(e.path(), fmt.Errorf("any files that this folder lacked, because its restore from the backup %.8s was not finished then", cli.Printable(e.partOf)))
 		}
 		if e.Kind == tree.Put {
 			e.version = top + e.path()

@@ -1,12 +1,17 @@
 package ingest
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/mirror/restic"
+	"dfs/mirror/store"
 	"dfs/mirror/tree"
 )
 
@@ -38,4 +43,29 @@ func TestBackupOfAMirrorNamesTheTimeOfItsFiles(t *testing.T) {
 	if got := describe(s); !strings.Contains(got, "as of 2026-01-07 12:00:00") {
 		t.Error(got)
 	}
+}
+
+func takesNoHalfRestoreForWhole(r *rig) {
+	repo := must(restic.Init(r.Context(), must(store.Open(store.Location{URL: string(r.spec.Source)})), "pw"))
+	dir := tree.Inode{Mode: dfs.TypeDir | 0o755}
+	half := tree.Inode{Mode: dir.Mode, Xattrs: []tree.Xattr{{Name: restoringXattr, Value: []byte("0123456789")}}}
+	made, _, err := repo.Backup(r.Context(), func(ctx context.Context, sink tree.Sink) (err error) {
+		for _, record := range []*tree.Record{
+			{Kind: tree.Enter, Inode: dir}, {Kind: tree.Enter, Name: "a", Inode: half}, {Kind: tree.Enter, Name: "b", Inode: dir},
+			{Kind: tree.Leave}, {Kind: tree.Leave}, {Kind: tree.Leave},
+		} {
+			err = errors.Join(err, sink(ctx, record))
+		}
+		return err
+	}, restic.Options{Time: time.Unix(10, 0), Path: "/site"})
+	r.is(err, nil)
+	r.spec.Password, r.spec.NewReaders = []byte("pw"), true
+	for _, only := range []string{"a", "a/b"} {
+		r.spec.Only = []byte(only)
+		_, err = Restore(r.Context(), r.fs, r.spec, nil, r.listen())
+		r.is(strings.Contains(fmt.Sprint(err), "--id 01234567,"), true)
+	}
+	r.spec.Only, r.spec.ID = nil, made.ID.String()
+	must(Restore(r.Context(), r.fs, r.spec, nil, r.listen()))
+	r.is([]any{r.lost, r.names("a")}, "[[a] [b]]")
 }

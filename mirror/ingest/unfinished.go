@@ -3,6 +3,8 @@ package ingest
 import (
 	"context"
 	"errors"
+	"io"
+	"path"
 	"slices"
 
 	"dfs"
@@ -36,9 +38,22 @@ func (e *entry) dropMark() {
 	}
 }
 
+// markAround returns the mark that the backup has on the restored folder, or above it.
+func (b *backup) markAround(ctx context.Context) (mark string) {
+	for at, last := path.Clean("/"+string(b.Only)), ""; at != last && mark == ""; at, last = path.Dir(at), at {
+		_ = b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error { // open has read these listings
+			if i := slices.IndexFunc(r.Xattrs, isRestoring); i >= 0 {
+				mark = string(r.Xattrs[i].Value)
+			}
+			return io.EOF
+		})
+	}
+	return mark
+}
+
 // refuseHalfResult wants an id if an unfinished restore has taken another backup than the chosen one.
-func (b *backup) refuseHalfResult(ctx context.Context, top *entry) error {
-	earlier := top.partOf
+func (b *backup) refuseHalfResult(ctx context.Context) error {
+	earlier := b.markAround(ctx)
 	if len(b.missing) == 0 {
 		if mark, err := b.fs.GetXattr(ctx, root, b.top.Ino, restoringXattr); err == nil && string(mark) != b.snapshot.ID.String() {
 			earlier = string(mark)
