@@ -109,7 +109,7 @@ type applyView struct {
 	Bytes   uint64 `json:"bytes"`   // moved
 	Left    uint64 `json:"left"`    // bytes that programs rewrote faster than the job could move them
 	Skipped uint64 `json:"skipped"` // files that could not be moved
-	Error   string `json:"error"`   // of the last file that could not be moved
+	Error   string `json:"error"`   // of the last file that could not be moved; of a job that is done, a warning
 }
 
 func newPolicyApply(g *global) *cobra.Command {
@@ -190,6 +190,9 @@ func (g *global) policyApply(cmd *cobra.Command, path string, fromRoot bool, whe
 	}
 	if err := g.awaitJob(cmd, path, v); err != nil {
 		return err
+	}
+	if v.State == meta.JobDone.String() && v.Error != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", v.Error)
 	}
 	if err := g.emitApply(cmd, v); err != nil || v.State == meta.JobDone.String() {
 		return err

@@ -115,7 +115,7 @@ func Load(v meta.View, m *dfs.ClusterMap) (Rules, error) {
 // Set replaces the rule of a folder.
 func (rules Rules) Set(r Rule) { rules[r.Folder] = Scope{r, rules[r.Folder].Transitions} }
 
-// At returns what holds in a folder. The nearest rule counts. It does not weaken a subfolder that has a safer policy than the
+// At returns what holds in a folder. The nearest rule counts. No rule or transition weakens a subfolder that has a safer policy than the
 // rule's own folder: whoever set the rule may not know of it.
 func (rules Rules) At(v meta.View, folder dfs.Ino) (s Scope, _ error) {
 	var own dfs.Layout
@@ -125,9 +125,11 @@ func (rules Rules) At(v meta.View, folder dfs.Ino) (s Scope, _ error) {
 			return s, meta.FailureOf(err)
 		}
 		here := rules[folder]
-		own, s.Transitions = cmp.Or(own, dir.Layout), append(s.Transitions, here.Transitions...)
+		own = cmp.Or(own, dir.Layout)
+		weakens := func(l dfs.Layout) bool { return own.Parity() > max(dir.Layout.Parity(), l.Parity()) }
+		s.Transitions = append(s.Transitions, slices.DeleteFunc(slices.Clone(here.Transitions), weakens)...)
 		if s.Folder == 0 {
-			if s.Rule = here.Rule; own.Parity() > max(dir.Layout.Parity(), s.Layout.Parity()) {
+			if s.Rule = here.Rule; weakens(s.Layout) {
 				s.Layout = 0
 			}
 		}

@@ -26,10 +26,11 @@ import (
 
 // conversion rewrites files that are not stored as the policy of their folder says.
 type conversion struct {
-	jobs  *Jobs
-	mover Mover
-	saved time.Time // the last save
-	rules aging.Rules
+	jobs   *Jobs
+	mover  Mover
+	saved  time.Time // the last save
+	rules  aging.Rules
+	weaker int // files whose aged bytes are less safe than their policy, at the last look
 
 	searching turn.Mutex             // held over reads
 	safest    map[dfs.Ino]linkedFile // see safestLayouts; nil: not needed yet
@@ -72,6 +73,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 	if err := c.walk(ctx); err != nil {
 		return err
 	}
+	c.jobs.Aging.Changed() // files that wait there may have got a safer policy, which aging would undo after the job
 	if err := c.again(ctx); err != nil {
 		return err
 	}
@@ -82,6 +84,8 @@ func (c *conversion) run(ctx context.Context) (err error) {
 		j.State, j.Ended = meta.JobDone, c.jobs.group.Now()
 		if j.Skipped > 0 {
 			j.State = meta.JobFailed
+		} else if c.weaker > 0 {
+			j.Error = fmt.Sprintf("aged data that survives fewer losses than its policy stays in %d of the files: to bring it back, remove its aging or lifecycle rule first", c.weaker)
 		}
 	})
 	return c.save(ctx)
@@ -164,7 +168,9 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 	if err != nil {
 		return nil, nil, err
 	}
+	c.weaker = 0
 	check := func(m member) error {
+		counted := false
 		aged, err := agedLayouts(c.calendar(), v, c.rules, m)
 		if err != nil {
 			return err
@@ -172,6 +178,8 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 		return v.EachExtentOf(m.ino, func(e dfs.Extent) error {
 			if n := len(found); e.Chunk.Layout() != m.layout && !slices.Contains(aged, e.Chunk.Layout()) && (n == 0 || found[n-1].ino != m.ino) {
 				found = append(found, m)
+			} else if !counted && e.Chunk.Layout().Parity() < m.layout.Parity() {
+				c.weaker, counted = c.weaker+1, true
 			}
 			return ctx.Err()
 		})

@@ -194,6 +194,8 @@ func (j *Jobs) Describe(x *meta.Job) *adminpb.Job {
 		out.Text = fmt.Sprintf("%d files looked at, %d changed", out.Files, x.Changed)
 		if x.Skipped > 0 {
 			out.Text += fmt.Sprintf(", %d could not be: %s", x.Skipped, x.Error)
+		} else if x.Error != "" {
+			out.Text += "; " + x.Error
 		}
 	}
 	return out

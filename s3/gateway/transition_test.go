@@ -46,23 +46,7 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 		return nil
 	})
 
-	convert := func() {
-		must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			return errOf(adminpb.NewAdminClient(conn).StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Ino: 1}))
-		}))
-		s.cluster.Eventually("the end of the conversion", func() error {
-			return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-				r, err := adminpb.NewAdminClient(conn).Jobs(ctx, &adminpb.JobsRequest{})
-				for _, j := range r.GetJobs() {
-					if j.Kind == "convert" && j.State != "done" {
-						return fmt.Errorf("%v", j)
-					}
-				}
-				return err
-			})
-		})
-	}
-	convert() // which brings none back
+	s.convertAll(t) // which brings none back
 	shows(t, s.root, "box?versions", "Key|StorageClass", "a/a STANDARD_IA a/b GLACIER_IR a/copy STANDARD_IA a/small STANDARD parts STANDARD_IA v STANDARD v v STANDARD v STANDARD_IA")
 	if h, err := s.root.Do(io.Discard, http.MethodHead, "box/a/a", nil); h.Get("X-Amz-Storage-Class") != "STANDARD_IA" || *s.attr("box/a/a") != before {
 		t.Errorf("the file has changed, or the headers are %v, %v", h, err)
@@ -76,7 +60,7 @@ func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
 	// Without the rules it brings all back, also old versions, under the same ids.
 	must(t, errOf(s.root.Do(io.Discard, http.MethodDelete, "box?lifecycle", nil)))
 	plain, err := s.root.Get("box?versions")
-	convert()
+	s.convertAll(t)
 	must(t, err, s.root.Put("box?lifecycle", rulesOf(to("STANDARD_IA", 99999)+to("GLACIER", 100000)))) // so classes would show
 	has(t, s.root, "box?versions", plain)
 }
@@ -97,4 +81,27 @@ func TestTransitionsSpareSaferFolders(t *testing.T) {
 		return nil
 	})
 	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD_IA")
+
+	must(t, s.cfg.Client.SetPolicy(t.Context(), dfs.Cred{}, s.attr("box/a").Ino, dfs.DefaultLayout))
+	must(t, s.cfg.Client.Rename(t.Context(), dfs.Cred{}, s.attr("box").Ino, "z", s.attr("box/a").Ino, "z", 0))
+	s.convertAll(t)
+	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD")
+}
+
+// convertAll is dfs policy apply for the root.
+func (s *site) convertAll(t *testing.T) {
+	must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		return errOf(adminpb.NewAdminClient(conn).StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Ino: 1}))
+	}))
+	s.cluster.Eventually("the end of the conversion", func() error {
+		return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			r, err := adminpb.NewAdminClient(conn).Jobs(ctx, &adminpb.JobsRequest{})
+			for _, j := range r.GetJobs() {
+				if j.Kind == "convert" && j.State != "done" {
+					return fmt.Errorf("%v", j)
+				}
+			}
+			return err
+		})
+	})
 }

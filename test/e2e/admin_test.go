@@ -298,6 +298,7 @@ func adminAging(t *testing.T, c *cluster, dir string) {
 		return nil
 	}))
 	c.says(t, 0, "stored as ec=2+1", "where", file)
+	c.says(t, 0, "survives fewer losses", "policy", "apply", dir, "--yes", "--wait")
 	c.says(t, 0, "", "policy", "age", dir, "--off")
 }
 
