@@ -29,6 +29,7 @@ const FreePart = 10
 // round moves the files that are due at one time.
 type round struct {
 	*Aging
+	ruled      aging.Rules         // of folders only
 	refused    map[dfs.Layout]bool // their servers take no bytes now
 	failure    string
 	unfinished bool
@@ -49,6 +50,10 @@ func (r *round) fail(why string) {
 }
 
 func (r *round) run(ctx context.Context, rules []aging.Rule, walks bool) error {
+	r.ruled = aging.Rules{}
+	for _, rule := range rules {
+		r.ruled.Set(rule)
+	}
 	if walks {
 		if err := r.walkAll(ctx, rules); err != nil {
 			return err
@@ -115,7 +120,7 @@ func (r *round) move(ctx context.Context, list []offer) error {
 			continue
 		}
 		err := eachStep(r.jobs.group.Node().LocalRead, o.ino, func(v meta.View, file *dfs.Attr, e dfs.Extent) (bool, error) {
-			if file.Written != o.written || e.Chunk.Layout() == o.layout {
+			if file.Written != o.written || e.Chunk.Layout() == o.layout || i < walked && !r.stillRuled(v, o) {
 				return false, nil
 			}
 			c, _, err := v.Chunk(e.Chunk)
@@ -133,6 +138,21 @@ func (r *round) move(ctx context.Context, list []offer) error {
 		}
 	}
 	return r.flush(ctx)
+}
+
+// stillRuled reports whether all names of a file still lie below a rule with the layout. Its turn may come hours after the
+// walk, when it has been moved, or its folder has a safer policy. After a failure its bytes stay.
+func (r *round) stillRuled(v meta.View, o offer) bool {
+	in, _ := v.InodeRow(o.ino)
+	if in == nil {
+		return false
+	}
+	for _, name := range in.Backlinks {
+		if scope, err := r.ruled.At(v, name.Folder); err != nil || scope.Layout != o.layout {
+			return false
+		}
+	}
+	return true
 }
 
 // add puts a step into the next errand.

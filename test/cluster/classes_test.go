@@ -266,13 +266,15 @@ func TestClassThatIsDownStopsNoWriteToAnother(t *testing.T) {
 	})
 }
 
-func TestAgingThatHasWaitedUndoesNoConversion(t *testing.T) {
+func TestAgingThatHasWaitedSparesWhatHasLeftItsRule(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Mem: true, Masters: 1, ChunkServers: 3})
 		u := user{t, "u", c.Client()}
 		top, safe := u.mkdir(dfs.RootIno, "a"), u.mkdir(dfs.RootIno, "safe")
 		u.writeFile("/a/rescued", content(1, 1<<20))
+		u.mkdir(top, "sub")
+		u.writeFile("/a/sub/f", content(3, 1<<20))
 		u.writeFile("/a/left", content(2, 1<<20))
 		c.setSetting("aging-rate", "0")
 		time.Sleep(5 * time.Second)
@@ -280,10 +282,12 @@ func TestAgingThatHasWaitedUndoesNoConversion(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.ok(u.fs.Rename(t.Context(), root, top, "rescued", safe, "rescued", 0))
 		c.jobIs(c.startJob("/safe"), "done")
+		time.Sleep(5 * time.Second)
+		c.ok(errors.Join(u.fs.Rename(t.Context(), root, top, "sub", safe, "sub", 0), u.fs.Sync(t.Context())))
 		c.setSetting("aging-rate", "67108864")
 		time.Sleep(30 * time.Second)
 		one, _ := dfs.Copies(1)
 		c.lieIn("/a/left", one)
-		c.lieIn("/safe/rescued", dfs.DefaultLayout)
+		c.lieIn("/safe/rescued /safe/sub/f", dfs.DefaultLayout)
 	})
 }
