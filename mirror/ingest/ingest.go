@@ -58,6 +58,7 @@ type job struct {
 	sourceID string // within which the identities of folders count
 	policies bool
 	classes  dfs.Classes   // of the source
+	usedTop  bool          // of a restore: the target may have snapshots and a trash
 	backup   string        // of a restore: its id
 	ownIDs   bool          // the source has the inode numbers of this cluster
 	above    []access.Gate // of a restore: the folders above the original, as they were
@@ -163,9 +164,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	j.entered = j.fs.Now()
 	// A killed restore has filled its target, but still owes it the settings. The slot of the top says so.
 	owed := &dfs.Attr{Ino: j.top.Ino, Mode: dfs.TypeFile}
-	if j.policies = j.policies || j.manifest.has(j.backup, owed); j.policies {
-		j.manifest.add(j.backup, owed)
-	}
+	j.noteOwed(owed)
 	defer j.showProgress(ctx, from)()
 	_, err = folder.Write(ctx, j.fs, j.top.Ino, j.source(from), folder.Options{
 		Policies: j.policies, Classes: j.classes, Compare: true, Guard: !j.NewReaders, HidePast: j.backup == "" && !j.fromBucket(),
@@ -192,6 +191,21 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		j.manifest.add("done", owed)
 	}
 	return err
+}
+
+// noteOwed also remembers whether the target had been used before the first run.
+func (j *job) noteOwed(slot *dfs.Attr) {
+	if j.backup == "" {
+		return
+	}
+	used := j.backup + " into a used folder"
+	fresh := j.manifest.has(j.backup, slot)
+	j.policies, j.usedTop = j.policies || fresh || j.manifest.has(used, slot), !fresh && j.top.Mtime != j.top.Btime
+	if j.policies && j.usedTop {
+		j.manifest.add(used, slot)
+	} else if j.policies {
+		j.manifest.add(j.backup, slot)
+	}
 }
 
 // source turns entries into records. It holds the top back, so that a refusal changes nothing.

@@ -70,6 +70,13 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 		j.note("the target was not empty, so no storage policy, quota, schedule or bucket is restored: --settings does that")
 		return Restored{}, nil
 	}
+	if spared, has := settings.SpareHistory(b.settings); b.inPlace && !j.Settings {
+		b.settings = settings.BelowTop(b.settings)
+		j.note("the target is the original folder, and keeps its own policy, quotas, rules and buckets: --settings sets the old ones")
+	} else if has && j.usedTop && !j.Settings {
+		b.settings = spared
+		j.note("the target has had files, so no rule of the backup shortens its snapshots or its trash: --settings sets the old ones")
+	}
 	if resumed := hadFiles && !j.Settings; resumed && !j.NewReaders && (j.mixed || j.unsure.Load()) { // people have used the target meanwhile
 		b.settings, _ = settings.Disarm(b.settings)
 	}
@@ -82,6 +89,7 @@ type backup struct {
 	repo      *restic.Repo
 	snapshot  restic.Snapshot
 	settings  []byte
+	inPlace   bool     // the target is the original
 	lacks     [][]byte // see settings.Lacks
 	lastNames []string // of the paths that it lacks or has excluded
 	saved     []uint64 // for leftOut: its inode numbers, in order
@@ -145,6 +153,7 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.refuseHalfResult(ctx); err != nil {
 		return err
 	}
+	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
 	if b.Delete && b.ownIDs && b.targetHasFiles() && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
 		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
@@ -285,6 +294,9 @@ func (b *backup) walk(ctx context.Context, visit func(*entry) error) error {
 func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 	top := path.Join(b.snapshot.ID.String(), path.Clean("/"+string(b.Only))) + "/"
 	return b.walk(ctx, func(e *entry) error {
+		if e.in == nil && b.inPlace && !b.Settings {
+			e.Policy = 0 // the top then keeps its own
+		}
 		if e.partOf != "" && e.in != nil && e.Kind == tree.Enter {
 			b.skip(e.path(), fmt.Errorf("any files that this folder lacked, because its restore from the backup %.8s was not finished then", cli.Printable(e.partOf)))
 		}

@@ -9,10 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"dfs"
+	"dfs/mirror/folder"
 	"dfs/mirror/restic"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
 )
 
 func TestRestoreDoesNotGuessBetweenClusters(t *testing.T) {
@@ -68,4 +72,29 @@ func takesNoHalfRestoreForWhole(r *rig) {
 	r.spec.Only, r.spec.ID = nil, made.ID.String()
 	must(Restore(r.Context(), r.fs, r.spec, nil, r.listen()))
 	r.is([]any{r.lost, r.names("a")}, "[[a] [b]]")
+}
+
+func sparesTheHistoryOfAnEmptiedFolder(r *rig) {
+	ctx, top := r.Context(), []byte("/")
+	repo := must(restic.Init(ctx, must(store.Open(store.Location{URL: r.dir})), "pw"))
+	original := must(r.fs.MkdirAll(ctx, root, r.at("original"), 0o755))
+	must(r.fs.MkdirAll(ctx, root, r.at("made"), 0o755))
+	must(r.fs.MkdirAll(ctx, root, r.at("emptied/sub"), 0o755))
+	r.is(r.fs.Rmdir(ctx, root, r.stat("emptied").Ino, "sub"), nil)
+	old := must(proto.Marshal(&mirrorpb.Settings{
+		Schedules: []*mirrorpb.Settings_Schedule{{Path: top}}, HistoryLimits: []*mirrorpb.Settings_HistoryLimit{{Path: top}}, Quotas: []*mirrorpb.Settings_Quota{{Path: top}},
+	}))
+	_, _, err := repo.Backup(ctx, func(ctx context.Context, sink tree.Sink) error {
+		dir := tree.Inode{Mode: dfs.TypeDir | 0o755, ID: uint64(original.Ino), Policy: must(dfs.Copies(2))}
+		return errors.Join(sink(ctx, &tree.Record{Kind: tree.Enter, Inode: dir, Settings: old}), sink(ctx, &tree.Record{Kind: tree.Leave}))
+	}, restic.Options{Time: time.Unix(10, 0), Path: "/site", Host: restic.HostOf(uint64(must(folder.ClusterMap(ctx, r.fs)).Cluster))})
+	r.is(err, nil)
+	for name, want := range map[string]string{
+		"new": "[1 1 false 1 copies=2]", "made": "[1 1 false 1 copies=2]", "emptied": "[0 0 true 1 copies=2]", "original": "[0 0 false 0 copies=3]",
+	} {
+		spec, s := r.spec, &mirrorpb.Settings{}
+		spec.Path, spec.Password, spec.NewReaders = []byte(r.at(name)), []byte("pw"), true
+		r.is(proto.Unmarshal(must(Restore(ctx, r.fs, spec, nil, r.listen())).Settings, s), nil)
+		r.is([]any{len(s.Schedules), len(s.HistoryLimits), s.ScheduleAbove != nil, len(s.Quotas), r.stat(name).Layout}, want)
+	}
 }
