@@ -55,6 +55,9 @@ func (c *DiskCache) Stats() diskcache.Stats { return c.fetcher.Disk().Stats() }
 // Drop empties the cache.
 func (c *DiskCache) Drop(ctx context.Context) error { return c.fetcher.Disk().Drop(ctx) }
 
+// Unpin ends all pins, and keeps the pages.
+func (c *DiskCache) Unpin(ctx context.Context) error { return c.fetcher.Disk().Unpin(ctx) }
+
 // Warm brings the next bytes of a file to the disk, from off on. It returns where to go on, or 0 at the end of the file.
 // It fails with diskcache.ErrFull.
 func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Warming) (next int64, err error) {

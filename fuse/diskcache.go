@@ -25,10 +25,12 @@ func (fs *fileSystem) orderCache(ctx context.Context, header *gofuse.InHeader, t
 		return nil, dfs.EINVAL
 	case cache == nil:
 		return json.Marshal(answer)
-	case (order.Drop || order.Pin) && (uid != 0 && uid != uint32(os.Geteuid()) || fs.client.HasSharedCaches()):
+	case (order.Drop || order.Pin || order.Unpin) && (uid != 0 && uid != uint32(os.Geteuid()) || fs.client.HasSharedCaches()):
 		return nil, dfs.EPERM
 	case order.Drop:
 		err = cache.Drop(ctx)
+	case order.Unpin:
+		err = cache.Unpin(ctx)
 	case order.Warm:
 		var f *client.File
 		if f, err = fs.client.Open(ctx, fs.asker(header), fs.ino(header.NodeId), uint32(os.O_RDONLY)); err != nil { // the kernel has checked nothing

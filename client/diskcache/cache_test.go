@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -242,6 +243,21 @@ func TestFolderThatOtherUsersCanChangeIsRefused(t *testing.T) {
 		}
 		if c := start(t, disk.OS(), dir, 0); c.reads(record(0)) || c.has(record(0)) || !strings.Contains(c.Stats().Trouble, "other users") {
 			t.Errorf("%+v", c.Stats())
+		}
+	})
+}
+
+func TestUnpinKeepsPagesUntilOthersNeedTheSpace(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := start(t, disk.OS(), t.TempDir(), 5*recordBytes/2)
+		err := errors.Join(c.warm(record(0), Warming{Pin: true}), c.warm(record(1), Warming{Pin: true}), c.Unpin(t.Context()))
+		if pins, _ := filepath.Glob(c.files.dir + "/*" + pinSuffix); err != nil || len(pins) > 0 || c.Stats().Pinned != 0 || !c.has(record(1)) {
+			t.Fatalf("%v, %v, %+v", err, pins, c.Stats())
+		}
+		time.Sleep(time.Second)
+		w := Warming{Pin: true, Since: time.Now()}
+		if err := errors.Join(c.warm(record(1), w), c.warm(record(2), w)); err != nil || c.has(record(0)) {
+			t.Errorf("the new record has not replaced the dead one: %v", err)
 		}
 	})
 }

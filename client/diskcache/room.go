@@ -219,6 +219,32 @@ func (c *Cache) notePinned(n name) {
 	}
 }
 
+// Unpin ends all pins. Their pages stay until others need the space, so pinning a file again fetches only what has moved.
+func (c *Cache) Unpin(ctx context.Context) error {
+	err := c.usable()
+	c.mu.Lock()
+	pinned := slices.DeleteFunc(slices.Collect(maps.Values(c.chunks)), func(e *entry) bool { return e.place != nil })
+	c.mu.Unlock()
+	for i := 0; i < len(pinned) && err == nil; i++ {
+		n := pinned[i].name
+		err = c.await(ctx, func() error { return c.change(ctx, n, func() error { return c.unpin(n) }) })
+	}
+	return err
+}
+
+func (c *Cache) unpin(n name) error {
+	if err := c.cfg.FS.Remove(c.files.path(n) + pinSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.chunks[n]; e != nil && e.place == nil {
+		e.used, e.place = time.Now(), c.order.PushBack(e)
+		c.stats.Pinned -= e.bytes
+	}
+	return nil
+}
+
 // Drop removes all pages from the disk, also pinned ones and those on their way.
 func (c *Cache) Drop(ctx context.Context) error {
 	if err := c.usable(); err != nil {

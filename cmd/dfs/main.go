@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs/cmd/dfs/internal/cache"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/cmd/dfs/internal/copies"
 	"dfs/cmd/dfs/internal/history"
@@ -83,7 +84,7 @@ func newCommand() *cobra.Command {
 		newClone(g),
 		newRemove(g),
 		interruptible(newDu(g)),
-		interruptible(newCache(g)),
+		interruptible(cache.Command(&g.Env)),
 		newQuota(g),
 		newMaster(g),
 		newConfig(g),

@@ -1,4 +1,5 @@
-package main
+// Package cache has the commands for the disk cache of a mount.
+package cache
 
 import (
 	"cmp"
@@ -39,7 +40,17 @@ type warmView struct {
 	Closed int64  `json:"closed"` // files and folders that the user may not read
 }
 
-func newCache(g *global) *cobra.Command {
+// progressEvery is how often a warm-up says how far it is.
+const progressEvery = 10 * time.Second
+
+type verbs struct{ *command.Env }
+
+// Command returns dfs cache.
+func Command(env *command.Env) *cobra.Command {
+	g := verbs{env}
+	run := func(order diskcache.Order) func(*cobra.Command, []string) error {
+		return func(cmd *cobra.Command, args []string) error { return g.showCache(cmd, append(args, ".")[0], order) }
+	}
 	return cli.Group(&cobra.Command{
 		Use:   "cache",
 		Short: "Fill, show and empty the disk cache of a mount",
@@ -51,14 +62,21 @@ These commands work on the mount that has PATH.`,
 		Long:    "Hits, misses and errors count since the start of the mount.\n\nExit code 3: the cache has a fault now.",
 		Example: "  dfs cache status /mnt/dfs",
 		Args:    cobra.MaximumNArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return g.showCache(cmd, append(args, ".")[0], false) },
+		RunE:    run(diskcache.Order{}),
 	}, &cobra.Command{
 		Use:     "drop [PATH]",
 		Short:   "Empty the whole cache of a mount",
 		Long:    "Removes all pages from the cache's disk, also pinned ones. No file changes.\nIt needs root, or the user that has mounted.",
 		Example: "  dfs cache drop /mnt/dfs",
 		Args:    cobra.MaximumNArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return g.showCache(cmd, append(args, ".")[0], true) },
+		RunE:    run(diskcache.Order{Drop: true}),
+	}, &cobra.Command{
+		Use:     "unpin [PATH]",
+		Short:   "End all pins of a mount's cache, and keep its data",
+		Long:    "Pin the files that you still need afterwards: that fetches only what has changed or moved.\nIt needs root, or the user that has mounted.",
+		Example: "  dfs cache unpin /mnt/dfs",
+		Args:    cobra.MaximumNArgs(1),
+		RunE:    run(diskcache.Order{Unpin: true}),
 	})
 }
 
@@ -83,7 +101,7 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 	case err != nil:
 		return answer, fmt.Errorf("%s: %w", path, err)
 	case answer.Full:
-		return answer, fmt.Errorf("%s: it has %s of %s, and %s of that are pinned. Warm less, raise disk-cache-size, or run 'dfs cache drop'",
+		return answer, fmt.Errorf("%s: it has %s of %s, and %s of that are pinned. Warm less, raise disk-cache-size, or run 'dfs cache unpin'",
 			answer.Error, text.Bytes(uint64(answer.Stats.Used)), text.Bytes(uint64(answer.Stats.Limit)), text.Bytes(uint64(answer.Stats.Pinned)))
 	case answer.Error != "":
 		return answer, fmt.Errorf("%s: %s", path, answer.Error)
@@ -92,18 +110,21 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 }
 
 // cacheOf returns the state of the cache of a path's mount.
-func (g *global) cacheOf(ctx context.Context, path string) (diskcache.Answer, error) {
-	answer, err := command.OnMount(ctx, &g.Env, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
+func (g verbs) cacheOf(ctx context.Context, path string) (diskcache.Answer, error) {
+	answer, err := command.OnMount(ctx, g.Env, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
 	if errors.Is(err, command.ErrNotMounted) {
 		err = fmt.Errorf("%s is on no mount of dfs: name a path on the mount that has the cache", path)
 	}
 	return answer, err
 }
 
-func (g *global) showCache(cmd *cobra.Command, path string, drop bool) error {
+func (g verbs) showCache(cmd *cobra.Command, path string, order diskcache.Order) error {
 	answer, err := g.cacheOf(cmd.Context(), path)
-	if err == nil && drop {
-		answer, err = orderCache(cmd.Context(), path, diskcache.Order{Drop: true})
+	if err == nil && (order.Drop || order.Unpin) {
+		answer, err = orderCache(cmd.Context(), path, order)
+	}
+	if err == nil && order.Unpin && answer.Stats.Pinned > 0 {
+		err = errors.New("pins are left: somebody has just set them, or the mount needs an upgrade")
 	}
 	if err != nil {
 		return err
@@ -115,7 +136,7 @@ func (g *global) showCache(cmd *cobra.Command, path string, drop bool) error {
 			st.Dir, text.Bytes(uint64(st.Used)), text.Bytes(uint64(st.Limit)), text.Bytes(uint64(st.Pinned)), text.Bytes(st.Hit), text.Bytes(st.Missed), fmt.Sprint(st.Errors),
 		}},
 	}, nil)
-	if err == nil && st.Trouble != "" && !drop {
+	if err == nil && st.Trouble != "" && !order.Drop {
 		err = &cli.ExitCode{Code: cli.ExitUnhealthy, Err: fmt.Errorf("reads go to the chunk servers: %s", st.Trouble)}
 	}
 	return err
@@ -132,7 +153,7 @@ type warmUp struct {
 	files, bytes, closed atomic.Int64
 }
 
-func newCacheWarm(g *global) *cobra.Command {
+func newCacheWarm(g verbs) *cobra.Command {
 	w := &warmUp{}
 	cmd := &cobra.Command{
 		Use:   "warm PATH...",
@@ -170,7 +191,7 @@ Exit code 1: the cache lacks something, such as files that the user may not read
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&w.order.Pin, "pin", false, "keep the files' present bytes until 'dfs cache drop'; needs root, or the user that has mounted")
+	cmd.Flags().BoolVar(&w.order.Pin, "pin", false, "keep the files' present bytes until 'dfs cache unpin' or 'drop'; needs root, or the user that has mounted")
 	return cmd
 }
 
