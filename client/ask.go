@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -25,9 +26,9 @@ func (fs *FS) Order(ctx context.Context, cred dfs.Cred, ino, folder dfs.Ino, que
 		return nil, err
 	}
 	if fs.Rules()&dfs.RuleQuotas != 0 && !fs.link.Tight.Load() { // for the use of quotas; but an order that frees space must not wait for it
-		if err := fs.writeBack(ctx, false); err != nil && !rpc.IsVerdict(err) {
-			return nil, err
-		}
+		brief, cancel := context.WithTimeout(ctx, 5*time.Second) // longer than any backlog
+		_ = fs.writeBack(brief, false)                           // a file without its servers must not stop questions about others
+		cancel()
 	}
 	reply, err := session.Ask(ctx, fs.link, metapb.MetaClient.Ask, func(session uint64) *metapb.AskRequest {
 		return &metapb.AskRequest{Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred), Question: question, Folder: uint64(folder)}

@@ -189,25 +189,24 @@ func (fs *FS) WriteBack(ctx context.Context) error { return fs.writeBack(ctx, tr
 
 // writeBack is WriteBack. Without stores it leaves out what programs have stored in mappings, which may wait for a lease.
 func (fs *FS) writeBack(ctx context.Context, stores bool) error {
-	type waiter struct {
-		in  *inode
-		seq uint64
-	}
 	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	var all []waiter
-	var errs []error
-	failed := 0
+	all, errs := fs.submitAll(ctx, stores)
+	return fs.awaitAll(ctx, all, errs)
+}
+
+// submitAll returns the sequence of the last piece of each file that has any.
+func (fs *FS) submitAll(ctx context.Context, stores bool) (all map[*inode]uint64, errs []error) {
+	all = map[*inode]uint64{}
 	for _, in := range fs.snapshot() {
 		if stores {
 			if err := in.flushStores(ctx); err != nil {
-				failed++
 				errs = append(errs, fmt.Errorf("inode %d: %w", in.ino, err))
 			}
 		}
 		in.mu.Lock()
 		if seq := in.submitLocked(); seq > 0 {
-			all = append(all, waiter{in, seq})
+			all[in] = seq
 		}
 		in.mu.Unlock()
 	}
@@ -215,11 +214,17 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 		fs.app.Push()
 		fs.changes.Hurry()
 	}
-	for _, w := range all {
-		if err := w.in.waitCommitted(ctx, w.seq); err != nil {
+	return all, errs
+}
+
+// awaitAll follows submitAll.
+func (fs *FS) awaitAll(ctx context.Context, all map[*inode]uint64, errs []error) error {
+	failed := len(errs)
+	for in, seq := range all {
+		if err := in.waitCommitted(ctx, seq); err != nil {
 			failed++
 			if len(errs) < 4 { // if the cluster does not answer, the errors are alike
-				errs = append(errs, fmt.Errorf("inode %d: %w", w.in.ino, err))
+				errs = append(errs, fmt.Errorf("inode %d: %w", in.ino, err))
 			}
 		}
 	}

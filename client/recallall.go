@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 )
 
@@ -23,12 +24,20 @@ func (fs *FS) answerFlushAll(number uint64) {
 	if fs.estate.Load().await() != nil {
 		return
 	}
-	if err := fs.WriteBack(fs.ctx); err != nil {
+	ctx, cancel := fs.life.Bound(fs.ctx)
+	defer cancel()
+	all, errs := fs.submitAll(ctx, true)
+	if len(errs) == 0 && len(all) > 0 {
+		unflushed := func(in *inode, seq uint64) (dfs.Ino, bool) { return in.ino, !in.file.Done(seq) }
+		defer queue.ReportUnflushed(ctx, fs.changes, number, all, unflushed)()
+	}
+	if err := fs.awaitAll(ctx, all, errs); err != nil {
 		if fs.ctx.Err() == nil {
 			fs.cfg.Logger.Warn("cannot write everything back for the leader", "err", err)
 		}
 		return
 	}
+	cancel()
 	fs.link.SendReturn(&metapb.ReturnRequest{Flushed: number})
 }
 

@@ -388,6 +388,13 @@ func (f *File) Wait(ctx context.Context, seq uint64) error {
 	return err
 }
 
+// Done reports whether Wait would succeed at once.
+func (f *File) Done(seq uint64) bool {
+	f.a.mu.Lock()
+	defer f.a.mu.Unlock()
+	return f.done >= seq
+}
+
 // wait is Wait. With early, it also ends when the pieces can be acknowledged before they are
 // committed, and then reports true.
 func (f *File) wait(ctx context.Context, seq uint64, early bool) (durable bool, err error) {

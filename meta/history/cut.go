@@ -12,14 +12,16 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/lease"
 	"dfs/meta/query"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
 // newCut finds the mounts that see none of some areas. Area 0 is the whole file system.
 func (k *Keeper) newCut(areas []dfs.Ino) (*lease.Cut, error) {
-	c := &lease.Cut{Blind: map[dfs.Ino]bool{}}
+	c := &lease.Cut{Areas: areas, Blind: map[dfs.Ino]bool{}}
 	tops := k.term.Leases.Tops()
 	if len(tops) == 0 || slices.Contains(areas, 0) {
 		return c, nil
@@ -28,6 +30,33 @@ func (k *Keeper) newCut(areas []dfs.Ino) (*lease.Cut, error) {
 		c.Blind, err = v.Apart(areas, tops)
 		return err
 	})
+}
+
+const unflushedMax = 4096 // see metapb.ReturnRequest
+
+// NoteUnflushed finds the areas whose snapshots must go on waiting for a mount.
+func (k *Keeper) NoteUnflushed(ctx context.Context, req *metapb.ReturnRequest) error {
+	if err := group.Bound("unflushed files", len(req.Unflushed), unflushedMax); err != nil {
+		return err
+	}
+	areas := map[dfs.Ino]bool{0: true, dfs.RootIno: true}
+	add := func(area dfs.Ino) (bool, error) { areas[area] = true; return true, nil }
+	err := k.group.ReadLong(ctx, func(v meta.View) error {
+		for _, ino := range req.Unflushed {
+			in, err := v.InodeRow(dfs.Ino(ino))
+			if in != nil {
+				err = v.EachAbove(in.Area, add)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		k.term.Leases.NoteFlushedPartly(dfs.SessionID(req.Session), req.FlushedPartly, areas)
+	}
+	return err
 }
 
 // snapshotter creates snapshots.

@@ -21,6 +21,9 @@ type sessionRecalls struct {
 	unused                         bool   // a RETURN_UNUSED is due
 	hold, resume                   bool   // the FLUSH_ALL holds; a RESUME is due
 
+	partly    uint64 // a FLUSH_ALL that is done outside these areas
+	unflushed map[dfs.Ino]bool
+
 	settle     *metapb.Recall // the RETURN_GRANTS that it has not answered; nil: none
 	settleSent bool
 }
@@ -82,7 +85,7 @@ func (t *Table) Flush(ctx context.Context, c *Cut) (late []dfs.SessionID) {
 	// All must answer, so it is enough to watch one at a time.
 	for ; len(asked) > 0; asked = asked[1:] {
 		f := asked[0]
-		for t.looks++; !f.done(); t.looks++ {
+		for t.looks++; !f.done() && !f.doneFor(c); t.looks++ {
 			if ctx.Err() != nil {
 				late = append(late, f.id)
 				break
@@ -114,6 +117,11 @@ func (f flushing) done() bool {
 		delete(f.recalled, ino)
 	}
 	return f.state != sessionAttached || len(f.recalled) == 0 && f.all.flushed >= f.number
+}
+
+// doneFor reports whether the session has flushed all that a cut needs. The caller holds Table.mu.
+func (f flushing) doneFor(c *Cut) bool {
+	return c != nil && len(c.Areas) > 0 && f.all.partly >= f.number && !slices.ContainsFunc(c.Areas, func(area dfs.Ino) bool { return f.all.unflushed[area] })
 }
 
 // askFlushLocked asks one session to flush. It returns the leases that it has recalled for that.
@@ -192,6 +200,16 @@ func (t *Table) NoteFlushed(id dfs.SessionID, number uint64) {
 	}
 }
 
+// NoteFlushedPartly takes an answer that holds only outside some areas.
+func (t *Table) NoteFlushedPartly(id dfs.SessionID, number uint64, unflushed map[dfs.Ino]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.attachedLocked(id); s != nil && number <= s.all.flushAsked && number >= s.all.partly {
+		s.all.partly, s.all.unflushed = number, unflushed
+		t.returned.Wake()
+	}
+}
+
 // RecallUnused asks all sessions for their unused leases, if they have more than most together.
 func (t *Table) RecallUnused(most int) {
 	t.mu.Lock()
@@ -213,6 +231,7 @@ const unusedEvery = 10 * time.Second
 // A Cut is the moment of some snapshots. The mounts that see their folders flush, and hold until it ends. Cuts do not wait for
 // each other, so a silent mount delays only the snapshots of what it sees.
 type Cut struct {
+	Areas []dfs.Ino        // of the snapshots; none: everything
 	Blind map[dfs.Ino]bool // the tops of the mounts that see none of the folders
 	Only  []dfs.SessionID  // if there are any, no other session takes part
 }

@@ -86,5 +86,8 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 	if req.Settled != 0 {
 		l.leases.NoteSettled(session, req.Settled)
 	}
+	if req.FlushedPartly != 0 {
+		return &metapb.ReturnReply{}, l.history.NoteUnflushed(ctx, req)
+	}
 	return &metapb.ReturnReply{}, nil
 }

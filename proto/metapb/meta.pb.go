@@ -1355,8 +1355,10 @@ type ReturnRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Leases        []*Returned            `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
-	Flushed       uint64                 `protobuf:"varint,3,opt,name=flushed,proto3" json:"flushed,omitempty"` // answers the FLUSH_ALL with this number, and all earlier ones
-	Settled       uint64                 `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"` // answers the RETURN_GRANTS with this number
+	Flushed       uint64                 `protobuf:"varint,3,opt,name=flushed,proto3" json:"flushed,omitempty"`                                  // answers the FLUSH_ALL with this number, and all earlier ones
+	Settled       uint64                 `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"`                                  // answers the RETURN_GRANTS with this number
+	FlushedPartly uint64                 `protobuf:"varint,5,opt,name=flushed_partly,json=flushedPartly,proto3" json:"flushed_partly,omitempty"` // the FLUSH_ALL with this number is done, except for the bytes of these files
+	Unflushed     []uint64               `protobuf:"varint,6,rep,packed,name=unflushed,proto3" json:"unflushed,omitempty"`                       // 4,096 at most
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1417,6 +1419,20 @@ func (x *ReturnRequest) GetSettled() uint64 {
 		return x.Settled
 	}
 	return 0
+}
+
+func (x *ReturnRequest) GetFlushedPartly() uint64 {
+	if x != nil {
+		return x.FlushedPartly
+	}
+	return 0
+}
+
+func (x *ReturnRequest) GetUnflushed() []uint64 {
+	if x != nil {
+		return x.Unflushed
+	}
+	return nil
 }
 
 type Returned struct {
@@ -9423,12 +9439,14 @@ const file_meta_proto_rawDesc = "" +
 	"\x06remove\x18\x05 \x01(\bR\x06remove\x12\x14\n" +
 	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\",\n" +
 	"\x14ChangeSnapshotsReply\x12\x14\n" +
-	"\x05errno\x18\x01 \x01(\rR\x05errno\"\x8c\x01\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno\"\xd1\x01\n" +
 	"\rReturnRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x06leases\x18\x02 \x03(\v2\x15.dfs.meta.v1.ReturnedR\x06leases\x12\x18\n" +
 	"\aflushed\x18\x03 \x01(\x04R\aflushed\x12\x18\n" +
-	"\asettled\x18\x04 \x01(\x04R\asettled\"\xa2\x01\n" +
+	"\asettled\x18\x04 \x01(\x04R\asettled\x12%\n" +
+	"\x0eflushed_partly\x18\x05 \x01(\x04R\rflushedPartly\x12\x1c\n" +
+	"\tunflushed\x18\x06 \x03(\x04R\tunflushed\"\xa2\x01\n" +
 	"\bReturned\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x16\n" +

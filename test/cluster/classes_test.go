@@ -246,6 +246,9 @@ func TestClassThatIsDownStopsNoWriteToAnother(t *testing.T) {
 		defer fs.Close()
 		u := user{t, "u", fs}
 		u.givesPolicy(u.mkdir(dfs.RootIno, "cold"), coldLayout.String())
+		own, cold := u.mkdir(dfs.RootIno, "own"), u.find(dfs.RootIno, "cold")
+		c.folderSnapshot(own, "first")
+		c.folderSnapshot(cold, "first")
 		c.Kill(hdds[0])
 		c.Kill(hdds[1])
 		time.Sleep(10 * time.Second)
@@ -257,9 +260,17 @@ func TestClassThatIsDownStopsNoWriteToAnother(t *testing.T) {
 		began := time.Now()
 		u.writeFile("/hot", content(2, 6<<20))
 		user{t, "other", c.Client()}.reads("/hot", content(2, 6<<20))
-		if took := time.Since(began); took > time.Second {
+		u.writeFile("/own/f", content(3, 100))
+		c.folderSnapshot(own, "second")
+		u.reads("/own/.dfs-snapshots/second/f", content(3, 100))
+		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("the other class has waited for %v", took)
 		}
+		made := make(chan uint64, 1)
+		go func() { made <- c.folderSnapshot(cold, "second") }()
+		time.Sleep(3 * time.Second)
+		is(u, "snapshots without the waiting bytes", len(made), 0)
+		defer func() { <-made }()
 		c.Restart(hdds[0])
 		c.Restart(hdds[1])
 		c.ok(<-stuck)
