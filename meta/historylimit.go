@@ -46,8 +46,8 @@ func (v View) HistoryLimits() (map[dfs.Ino]uint64, error) {
 	})
 }
 
-// HoldSnapshot keeps a scheduled snapshot from the schedule, from limits and from shortages, or ends that. It fails with
-// ESTALE for a snapshot that is gone, and with EINVAL for a named one.
+// HoldSnapshot keeps a snapshot from the schedule, from its copy, from limits and from shortages, or ends that. It fails with
+// ESTALE for a snapshot that is gone, and below TrustLevel with EINVAL for a named one.
 type HoldSnapshot struct {
 	Number  uint64
 	Release bool
@@ -58,7 +58,7 @@ func (o *HoldSnapshot) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	s, err := tx.v.Snapshot(o.Number)
-	if err != nil || !s.Scheduled() {
+	if err != nil || !s.Scheduled() && tx.memo.level < TrustLevel {
 		return Reply{}, orVerdict(err, dfs.EINVAL)
 	}
 	s.Held = !o.Release

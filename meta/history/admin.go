@@ -15,6 +15,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/query"
+	"dfs/meta/retention"
 	"dfs/proto/adminpb"
 )
 
@@ -117,7 +118,7 @@ func (k *Keeper) LimitHistory(ctx context.Context, req *adminpb.LimitHistoryRequ
 	return &adminpb.LimitHistoryReply{}, duty.RefusedFor(err)
 }
 
-// HoldSnapshot holds or releases a scheduled snapshot.
+// HoldSnapshot holds or releases a snapshot that would go by itself.
 func (k *Keeper) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequest) (*adminpb.HoldSnapshotReply, error) {
 	k.room.holding.Lock()
 	defer k.room.holding.Unlock()
@@ -131,7 +132,9 @@ func (k *Keeper) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequ
 		return nil, status.Error(codes.NotFound, "the snapshot is gone: see 'dfs snapshot list'")
 	case err != nil:
 		return nil, err
-	case !s.Scheduled():
+	case s.By == "dfs clone":
+		return nil, status.Errorf(codes.FailedPrecondition, "%q goes when its clone is done: choose another snapshot", s.Name)
+	case !s.Scheduled() && s.By != meta.MirrorAuthor && !retention.IsWorking(s.By):
 		return nil, status.Errorf(codes.FailedPrecondition, "%q is a named snapshot, which stays until an admin removes it", s.Name)
 	case s.Held == req.Release:
 		_, err = k.term.Keep(ctx, &meta.HoldSnapshot{Number: req.Number, Release: req.Release})

@@ -56,9 +56,18 @@ func (k *Keeper) Thin(ctx context.Context, list []meta.Snapshot, keep meta.Sched
 		if number == 0 {
 			break
 		}
-		list, err = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number == number }), k.Remove(ctx, number)
+		list, err = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number == number }), k.RemoveForCopy(ctx, number)
 	}
 	return err
+}
+
+// RemoveForCopy is RemoveSnapshot that leaves a held snapshot.
+func (k *Keeper) RemoveForCopy(ctx context.Context, number uint64) error {
+	if err := k.spareRestore(number); err != nil {
+		return err
+	}
+	defer k.sweep.Wake()
+	return k.unlessHeld(ctx, number, &meta.RemoveSnapshot{Number: number})
 }
 
 // FlushArea has the mounts that see an area write back, and returns those whose changes the leader may still lack.

@@ -302,7 +302,7 @@ func (k *Keeper) carryOut(ctx context.Context, cuts []query.Cut) error {
 	})
 }
 
-// unlessHeld proposes a command about a scheduled snapshot, unless the snapshot is held or gone.
+// unlessHeld proposes a command about a snapshot, unless the snapshot is held or gone.
 func (k *Keeper) unlessHeld(ctx context.Context, number uint64, op meta.Op) error {
 	k.room.holding.Lock()
 	defer k.room.holding.Unlock()

@@ -18,7 +18,6 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/object"
-	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 	"dfs/rpc"
 )
@@ -59,7 +58,7 @@ func (l *Leader) release(ctx context.Context, c *mirrorpb.Copy, req *mirrorpb.Ho
 	list, err := l.snapshotsBy(ctx, author(c), c.Areas...)
 	for _, s := range list {
 		if err == nil && !slices.Contains(req.GetKeep(), s.Number) && s.Nonce != req.GetCreate() {
-			_, err = l.cfg.History.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
+			err = l.cfg.History.RemoveForCopy(ctx, s.Number)
 		}
 		if req != nil && status.Code(err) == codes.FailedPrecondition { // a restore reads it, so a later round removes it
 			err = nil

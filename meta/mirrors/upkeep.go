@@ -81,7 +81,7 @@ func (l *Leader) thin(ctx context.Context, c *mirrorpb.Copy) error {
 		return err
 	}
 	for i, s := range list {
-		list[i].Held = s.Number >= c.State.Snapshot || slices.Contains(c.State.Spared, s.Number) || s.Number == c.State.Verifying
+		list[i].Held = s.Held || s.Number >= c.State.Snapshot || slices.Contains(c.State.Spared, s.Number) || s.Number == c.State.Verifying
 	}
 	p := c.Plan
 	return l.cfg.History.Thin(ctx, list, meta.Schedule{All: time.Duration(p.KeepAllNanos), Hourly: time.Duration(p.KeepHourlyNanos), Daily: time.Duration(p.KeepDailyNanos)})

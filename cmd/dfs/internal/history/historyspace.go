@@ -130,7 +130,8 @@ func newSnapshotHold(g *verbs, release bool) *cobra.Command {
 		Use:   "hold WHEN",
 		Short: "Keep a scheduled snapshot until an admin releases it",
 		Long: `Protects a scheduled snapshot from expiry, from limits, from a shortage of space and
-from 'dfs free-space'. WHEN is its name, or a time.`,
+from 'dfs free-space'. WHEN is its name, or a time. The snapshots of mirrors and backups
+can be held too.`,
 		Example: "  dfs snapshot hold 14:05\n  dfs snapshot hold yesterday --path /mnt/dfs/db",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
