@@ -17,6 +17,7 @@ import (
 	"dfs/mirror/settings"
 	"dfs/mirror/snapshot"
 	"dfs/mirror/tree"
+	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
 
@@ -201,6 +202,9 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 			done.Written.Bytes += more.Written.Bytes
 			done.Replaced.Bytes += more.Replaced.Bytes
 			done.Removed.Bytes += more.Removed.Bytes
+			if err == nil && more.Weaker {
+				w.convert(ctx)
+			}
 			return err
 		})
 	}
@@ -222,6 +226,14 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 		err = fmt.Errorf("%w: %v", tree.ErrBase, err)
 	}
 	return done, err
+}
+
+// convert has the cluster give the mirror's files the policies of their folders, while the rounds go on.
+func (w *worker) convert(ctx context.Context) {
+	req := &adminpb.StartJobRequest{Kind: "convert", Ino: w.copy.Folder, Path: strings.ToValidUTF8(string(w.copy.Path), "?")}
+	if _, err := callAdmin(ctx, w.home, adminpb.AdminClient.StartJob, req); err != nil {
+		w.state.Unheld = strings.ToValidUTF8(fmt.Sprintf("older files need 'dfs policy apply': %v", err), "?")
+	}
 }
 
 // rollBack makes the folder like the snapshot of a state again, which needs no source. Files that come back have new inodes, so

@@ -316,3 +316,27 @@ func TestPromotionAsksOnceBeforeItLosesABucket(t *testing.T) {
 		}
 	})
 }
+
+func TestOlderFilesOfAMirrorGetSaferPolicies(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, two := t.Context(), must(dfs.Copies(2))
+		source.c.AddChunkServerOf("")
+		target.c.AddChunkServerOf("")
+		time.Sleep(5 * time.Second)
+		safe, raised := dfs.Ino(source.mkdir("safe")), dfs.Ino(source.mkdir("raised"))
+		source.write("raised/f", 100)
+		check(source.fs.SetPolicy(ctx, root, safe, two))
+		target.now(id)
+		follows := func(path string) {
+			target.has(target.now(id).Snapshot, source.tree(0))
+			time.Sleep(5 * time.Second)
+			if at := must(callAdmin(ctx, target.site, adminpb.AdminClient.Where, &adminpb.WhereRequest{Path: path})); dfs.PG(at.Extents[0].Pg).Layout() != two {
+				t.Errorf("%s: %v", path, at)
+			}
+		}
+		check(source.fs.Rename(ctx, root, dfs.Ino(source.top), "large", safe, "large", 0))
+		follows("/top/safe/large")
+		check(source.fs.SetPolicy(ctx, root, raised, two))
+		follows("/top/raised/f")
+	})
+}

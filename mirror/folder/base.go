@@ -138,6 +138,12 @@ func (w *writer) putBased(ctx context.Context, at place, r *tree.Record, old *df
 	if err := w.link(ctx, at, a.Ino, old); err != nil {
 		return err
 	}
+	// No delta shows whether the source has converted a file that it has moved into a safer folder.
+	if want := at.in.attr.Layout; w.Policies && old.Ino != a.Ino && a.IsFile() && a.Layout.Parity() < want.Parity() {
+		if _, err := w.fs.Convert(ctx, a.Ino, want, nil); err != nil {
+			w.stats.Weaker = true
+		}
+	}
 	return w.update(ctx, at, &a, r)
 }
 

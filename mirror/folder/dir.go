@@ -39,7 +39,7 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 		d.area = at.in.area
 	}
 	if w.dir, d.empty = d, d.attr.Size == 0; w.skipping() {
-		return nil
+		return w.noteSafer(ctx, d)
 	}
 	if err := w.open(ctx, d); err != nil {
 		return err
@@ -60,7 +60,20 @@ func (w *writer) enter(ctx context.Context, at place, r *tree.Record) (err error
 	if err != nil {
 		return err
 	}
-	return w.setPolicy(ctx, d)
+	if err := w.setPolicy(ctx, d); err != nil {
+		return err
+	}
+	return w.noteSafer(ctx, d)
+}
+
+// noteSafer sets Stats.Weaker if a folder with files has got more redundancy than it has in the base.
+func (w *writer) noteSafer(ctx context.Context, d *dir) error {
+	if !d.record.NewPolicy || d.empty || d.base == 0 || w.stats.Weaker {
+		return nil
+	}
+	was, err := w.fs.GetAttr(ctx, d.base)
+	w.stats.Weaker = was.Layout.Parity() < d.attr.Layout.Parity()
+	return orBase(err)
 }
 
 // Unfinished reports whether Write has created a folder, and has not given it its attributes yet.

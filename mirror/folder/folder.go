@@ -83,6 +83,7 @@ type Stats struct {
 	Written  Count // new and changed files, and the bytes that were sent
 	Replaced Count // files that were changed in place, and their bytes that were overwritten, punched or cut off
 	Removed  Count // files that have lost their last name, also to a new file
+	Weaker   bool  // files of the base may be less safe than the new policies of their folders
 }
 
 // ErrPolicy matches what Options.Lost hears of a policy that the cluster cannot hold.
