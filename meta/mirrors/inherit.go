@@ -37,7 +37,9 @@ func addInherited(v meta.View, top dfs.Ino, out *mirrorpb.Settings) error {
 	if schedule.Every > 0 && schedule.Area != top {
 		out.ScheduleAbove = scheduleSetting(nil, schedule.Schedule)
 	}
-	return err
+	a, attrErr := v.GetAttr(top)
+	out.TopPolicy = uint32(a.Layout)
+	return cmp.Or(err, attrErr)
 }
 
 // inherit sets a rule only where the present one keeps less, since a schedule of its own makes the folder a subvolume.

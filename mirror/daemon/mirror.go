@@ -126,6 +126,12 @@ func (w *worker) writeMirror(ctx context.Context, r *round) error {
 		}
 		err = fmt.Errorf("%w: a subvolume within the mirror is in the way: replace that hard link at the source by a copy, or remove that folder's own snapshots, schedule and tokens, and run 'dfs quota remove' for it", err)
 	}
+	if err == nil && !d.Based() && s.Unheld == "" { // only then, so that an accept ends the note
+		var top dfs.Attr
+		if top, err = w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder)); err == nil {
+			s.Unheld = settings.LessSafe(settings.TopPolicy(r.Settings), top.Layout)
+		}
+	}
 	if r.grown = done.Written.Bytes - r.lost; err == nil && interrupted && exists {
 		err = w.recount(ctx, r)
 	}

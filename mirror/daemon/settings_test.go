@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/mirror/settings"
 	"dfs/mirror/store"
@@ -338,5 +339,19 @@ func TestOlderFilesOfAMirrorGetSaferPolicies(t *testing.T) {
 		follows("/top/safe/large")
 		check(source.fs.SetPolicy(ctx, root, raised, two))
 		follows("/top/raised/f")
+	})
+}
+
+func TestMirrorNamesASaferPolicyThatItsSourceInherits(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		source, target := newSites(t)
+		source.c.AddChunkServerOf("")
+		time.Sleep(5 * time.Second)
+		for _, dir := range []dfs.Ino{dfs.RootIno, dfs.Ino(source.top)} {
+			check(source.fs.SetPolicy(t.Context(), root, dir, must(dfs.Copies(2))))
+		}
+		if s := target.now(target.follow(source, false, 0)); !strings.Contains(s.Unheld, "had copies=2 at the source") {
+			t.Errorf("the state is %v", s)
+		}
 	})
 }

@@ -1,9 +1,11 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"strings"
@@ -52,6 +54,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := j.run(ctx, b); err != nil {
 		return Restored{}, err
 	}
+	b.noteLessSafe(ctx)
 	whole := path.Clean("/"+string(j.Only)) == "/"
 	if whole {
 		b.settings = settings.WithoutExcluded(ctx, fs, j.top.Ino, b.settings, j.Exclude)
@@ -169,6 +172,26 @@ func (b *backup) open(ctx context.Context) error {
 		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}
 	return b.findExcluded(ctx, top, given, slices.Concat(b.snapshot.Tags, exclude.Tags(settings.Lacks(b.settings))))
+}
+
+// eachAround calls fn for the restored folder, and then for those above it in the backup.
+func (b *backup) eachAround(ctx context.Context, fn func(*tree.Record)) {
+	for at, last := path.Clean("/"+string(b.Only)), ""; at != last; at, last = path.Dir(at), at {
+		_ = b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error { // open has read these listings
+			fn(r)
+			return io.EOF
+		})
+	}
+}
+
+// noteLessSafe is for a policy that the original has inherited, or that the target has not taken.
+func (b *backup) noteLessSafe(ctx context.Context) {
+	var had dfs.Layout
+	b.eachAround(ctx, func(r *tree.Record) { had = cmp.Or(had, r.Policy) })
+	top, err := b.fs.GetAttr(ctx, b.top.Ino)
+	if text := settings.LessSafe(cmp.Or(had, settings.TopPolicy(b.settings)), top.Layout); text != "" && err == nil && !b.DryRun {
+		b.note("warning: the files have less redundancy in %s: see 'dfs policy set --recursive' and 'dfs policy apply'", text)
+	}
 }
 
 // findExcluded prepares Delete for excluded files that have moved since. given is what the user excludes.

@@ -3,8 +3,6 @@ package ingest
 import (
 	"context"
 	"errors"
-	"io"
-	"path"
 	"slices"
 
 	"dfs"
@@ -40,14 +38,11 @@ func (e *entry) dropMark() {
 
 // markAround returns the mark that the backup has on the restored folder, or above it.
 func (b *backup) markAround(ctx context.Context) (mark string) {
-	for at, last := path.Clean("/"+string(b.Only)), ""; at != last && mark == ""; at, last = path.Dir(at), at {
-		_ = b.repo.Read(b.snapshot, at)(ctx, func(_ context.Context, r *tree.Record) error { // open has read these listings
-			if i := slices.IndexFunc(r.Xattrs, isRestoring); i >= 0 {
-				mark = string(r.Xattrs[i].Value)
-			}
-			return io.EOF
-		})
-	}
+	b.eachAround(ctx, func(r *tree.Record) {
+		if i := slices.IndexFunc(r.Xattrs, isRestoring); i >= 0 && mark == "" {
+			mark = string(r.Xattrs[i].Value)
+		}
+	})
 	return mark
 }
 

@@ -123,6 +123,17 @@ func drop[T interface{ GetPath() []byte }](list []T, at func([]byte) bool) []T {
 // Classes returns the names that the source has for its classes of disks.
 func Classes(encoded []byte) dfs.Classes { return decode(encoded).Classes }
 
+// TopPolicy returns the storage policy of the source's top, also an inherited one; 0 if the copy does not say.
+func TopPolicy(encoded []byte) dfs.Layout { return dfs.Layout(decode(encoded).TopPolicy) }
+
+// LessSafe describes a target whose policy survives fewer losses than that of its source; else it is empty.
+func LessSafe(source, target dfs.Layout) string {
+	if target.Parity() >= source.Parity() {
+		return ""
+	}
+	return fmt.Sprintf("the top folder, which has %v here, and had %v at the source", target.On(0), source.On(0))
+}
+
 // LostVersions names each folder with versioning that overlaps a part of the tree.
 func LostVersions(encoded []byte, part string) (lost []error) {
 	for _, at := range versionedAt(decode(encoded), part) {

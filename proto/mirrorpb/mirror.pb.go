@@ -2831,8 +2831,9 @@ type Settings struct {
 	Classes       []string                 `protobuf:"bytes,7,rep,name=classes,proto3" json:"classes,omitempty"`                         // dfs.Classes, for the storage policies of folders
 	TrashAbove    *Settings_Trash          `protobuf:"bytes,8,opt,name=trash_above,json=trashAbove,proto3" json:"trash_above,omitempty"` // what the top inherits, unless that is off
 	ScheduleAbove *Settings_Schedule       `protobuf:"bytes,9,opt,name=schedule_above,json=scheduleAbove,proto3" json:"schedule_above,omitempty"`
-	Subvolumes    [][]byte                 `protobuf:"bytes,11,rep,name=subvolumes,proto3" json:"subvolumes,omitempty"` // below the top, without those that have a quota
-	Lacks         [][]byte                 `protobuf:"bytes,12,rep,name=lacks,proto3" json:"lacks,omitempty"`           // patterns that the mirrors in or around the tree exclude
+	Subvolumes    [][]byte                 `protobuf:"bytes,11,rep,name=subvolumes,proto3" json:"subvolumes,omitempty"`                 // below the top, without those that have a quota
+	Lacks         [][]byte                 `protobuf:"bytes,12,rep,name=lacks,proto3" json:"lacks,omitempty"`                           // patterns that the mirrors in or around the tree exclude
+	TopPolicy     uint32                   `protobuf:"varint,13,opt,name=top_policy,json=topPolicy,proto3" json:"top_policy,omitempty"` // dfs.Layout of the top, also if it inherits that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2949,6 +2950,13 @@ func (x *Settings) GetLacks() [][]byte {
 		return x.Lacks
 	}
 	return nil
+}
+
+func (x *Settings) GetTopPolicy() uint32 {
+	if x != nil {
+		return x.TopPolicy
+	}
+	return 0
 }
 
 type ListRequest struct {
@@ -4143,7 +4151,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\n" +
 	"demoted_at\x18\a \x01(\x04R\tdemotedAt\x12\x18\n" +
 	"\arewound\x18\x10 \x01(\bR\arewound\x12\x1c\n" +
-	"\tpublished\x18\x11 \x01(\bR\tpublished\"\x95\n" +
+	"\tpublished\x18\x11 \x01(\bR\tpublished\"\xb4\n" +
 	"\n" +
 	"\bSettings\x125\n" +
 	"\x06quotas\x18\x01 \x03(\v2\x1d.dfs.mirror.v1.Settings.QuotaR\x06quotas\x123\n" +
@@ -4161,7 +4169,9 @@ const file_mirror_proto_rawDesc = "" +
 	"\n" +
 	"subvolumes\x18\v \x03(\fR\n" +
 	"subvolumes\x12\x14\n" +
-	"\x05lacks\x18\f \x03(\fR\x05lacks\x1a\xe4\x01\n" +
+	"\x05lacks\x18\f \x03(\fR\x05lacks\x12\x1d\n" +
+	"\n" +
+	"top_policy\x18\r \x01(\rR\ttopPolicy\x1a\xe4\x01\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
