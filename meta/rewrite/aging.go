@@ -40,7 +40,8 @@ type Aging struct {
 	jobs    *Jobs
 	ager    Ager
 	kick    wait.Kick
-	sharers sharers // only Run uses it
+	sharers sharers                   // only Run uses it
+	left    [dfs.ClassesMax]spaceLeft // likewise
 
 	mu      sync.Mutex
 	offers  map[dfs.Ino]offer

@@ -176,7 +176,7 @@ func (r *round) add(ctx context.Context, o offer, area dfs.Ino, extents []dfs.Ex
 // flush has a follower move the steps.
 func (r *round) flush(ctx context.Context) error {
 	req, bytes := &metapb.MoveBytesRequest{Steps: r.steps}, r.bytes
-	if r.steps, r.bytes, r.extents = nil, 0, 0; len(req.Steps) == 0 || !r.takes(ctx, dfs.Layout(req.Steps[0].Layout)) {
+	if r.steps, r.bytes, r.extents = nil, 0, 0; len(req.Steps) == 0 || !r.takes(ctx, dfs.Layout(req.Steps[0].Layout), bytes) {
 		return ctx.Err()
 	}
 	defer r.cfg.Moving()()
@@ -194,8 +194,16 @@ func (r *round) flush(ctx context.Context) error {
 	return nil
 }
 
-// takes reports whether the servers of a layout can take bytes.
-func (r *round) takes(ctx context.Context, l dfs.Layout) bool {
+// spaceLeft is the free space of a class after the last move. Servers report theirs seconds later, and aging could fill them meanwhile.
+type spaceLeft struct {
+	bytes uint64
+	at    time.Time
+}
+
+const spaceLag = 30 * time.Second
+
+// takes reports whether the servers of a layout can take bytes, and counts them as written if so.
+func (r *round) takes(ctx context.Context, l dfs.Layout, bytes uint64) bool {
 	if r.refused[l] {
 		return false
 	}
@@ -206,7 +214,11 @@ func (r *round) takes(ctx context.Context, l dfs.Layout) bool {
 		}
 	}
 	var refusal, err error
-	if total, free := r.cfg.Space(l.Class()); up < l.Width() {
+	total, free := r.cfg.Space(l.Class())
+	if left := r.left[l.Class()]; time.Since(left.at) < spaceLag {
+		free = min(free, left.bytes)
+	}
+	if up < l.Width() {
 		refusal = fmt.Errorf("%s needs %d chunk servers, and %d are up", m.Classes().Policy(l), l.Width(), up)
 	} else if free < total/FreePart {
 		refusal = fmt.Errorf("class %s has less than a tenth of its space free", m.Classes().Name(l.Class()))
@@ -215,6 +227,8 @@ func (r *round) takes(ctx context.Context, l dfs.Layout) bool {
 	}
 	if r.refused[l] = refusal != nil || err != nil; refusal != nil {
 		r.fail(refusal.Error())
+	} else if err == nil {
+		r.left[l.Class()] = spaceLeft{free - min(free, bytes*uint64(l.Width())/uint64(l.Data())), time.Now()}
 	}
 	r.unfinished = r.unfinished || err != nil
 	return !r.refused[l]

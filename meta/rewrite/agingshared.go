@@ -137,12 +137,13 @@ func (r *round) movePieces(ctx context.Context, pieces []repair.Piece, layout df
 		return mover.CopyBytesAs(redundancy.KeepAll(ctx), list, layout, use)
 	}
 	for _, batch := range repair.Batches(pieces) {
-		if r.yield(ctx); ctx.Err() != nil || !r.takes(ctx, layout) {
-			break
-		}
+		r.yield(ctx)
 		began, bytes := time.Now(), uint64(0)
 		for _, p := range batch {
 			bytes += uint64(p.Len)
+		}
+		if ctx.Err() != nil || !r.takes(ctx, layout, bytes) {
+			break
 		}
 		if err := repair.MoveTogether(ctx, r.jobs.group, write, batch); err == nil {
 			r.note(func() { r.moved += bytes })

@@ -302,3 +302,22 @@ func TestAgingThatHasWaitedSparesWhatHasLeftItsRule(t *testing.T) {
 		c.lieIn("/safe/rescued /safe/sub/f", dfs.DefaultLayout)
 	})
 }
+
+func TestAgingDoesNotOutrunTheReportsOfFreeSpace(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Mem: true, Masters: 1, ChunkServers: 3, Reserve: 1})
+		hdd := c.Disk(c.AddChunkServerOf("hdd"))
+		hdd.SetCapacity(40 << 20)
+		u := user{t, "u", c.Client()}
+		for i := range 45 {
+			u.writeFile(fmt.Sprint("/", i), content(1, 1<<20))
+		}
+		time.Sleep(15 * time.Second)
+		c.ok(c.setAging(dfs.RootIno, time.Second, "copies=1,on=hdd"))
+		c.awaitStatus("AGING_STUCK: .*class hdd has less than a tenth")
+		if _, free, err := hdd.Usage("/"); err != nil || free < 2<<20 || free > 8<<20 {
+			t.Errorf("%d bytes are free: %v", free, err)
+		}
+	})
+}

@@ -40,9 +40,6 @@ type warmView struct {
 	Closed int64  `json:"closed"` // files and folders that the user may not read
 }
 
-// progressEvery is how often a warm-up says how far it is.
-const progressEvery = 10 * time.Second
-
 type verbs struct{ *command.Env }
 
 // Command returns dfs cache.
