@@ -67,7 +67,7 @@ func TestJobs(t *testing.T) {
 		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
 		"givesAnotherGroupNoRights": givesAnotherGroupNoRights, "seesStoresBelowAnOverlay": seesStoresBelowAnOverlay,
-		"sparesTheHistoryOfAnEmptiedFolder": sparesTheHistoryOfAnEmptiedFolder, "takesNoHalfRestoreForWhole": takesNoHalfRestoreForWhole, "sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
+		"sparesTheHistoryOfAnEmptiedFolder": sparesTheHistoryOfAnEmptiedFolder, "knowsWhereItsOriginalsAre": knowsWhereItsOriginalsAre, "takesNoHalfRestoreForWhole": takesNoHalfRestoreForWhole, "sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
 		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ type Grants func(top dfs.Ino, since time.Time) (settings.Grants, error)
 func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	granted, err := grants(b.top.Ino, b.snapshot.Time)
 	vacant := granted.Vacant()
-	if err != nil || len(vacant) == 0 && !b.targetHasFiles() && !granted.Newer(&b.top) {
+	if err != nil || len(vacant) == 0 && !b.targetHasFiles() && !b.inPlace && !granted.Newer(&b.top) {
 		return err
 	}
 	const next = "Nothing was changed: restore into a new folder, or add --allow-new-readers"
@@ -55,7 +55,9 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 			}
 		} else if slices.ContainsFunc(vacant, func(p []byte) bool { return path.Base(string(p)) == e.Name && string(p) == "/"+e.path() }) {
 			return cli.Refusedf("a newer S3 key or bucket is limited to the path %q, and would get the old files. %s", e.path(), next)
-		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
+		} else if err := b.findOld(ctx, e); err != nil {
+			return err
+		} else if err := b.refuseMoved(ctx, e, next); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
 		} else if !b.isOriginal(e, &e.old) && granted.Limited(&e.old) {
 			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path(), next)
@@ -73,6 +75,18 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		}
 		return err
 	})
+}
+
+// refuseMoved keeps a restore in place from publishing a folder that was moved away and closed.
+func (b *backup) refuseMoved(ctx context.Context, e *entry, next string) error {
+	if !b.inPlace || b.isOriginal(e, &e.old) {
+		return nil
+	}
+	who, err := b.readerOfMoved(ctx, e)
+	if who != "" && err == nil {
+		return cli.Refusedf("%q has moved since, and keeps %s out today, who would get its old files. %s", e.path(), who, next)
+	}
+	return err
 }
 
 // mayReopen repeats the last of these checks when a restore reaches a folder, which may be hours later.

@@ -158,7 +158,7 @@ func (b *backup) open(ctx context.Context) error {
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
-	if b.Delete && b.ownIDs && b.targetHasFiles() && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
+	if b.Delete && b.targetHasFiles() && !b.inPlace && b.targetIsAbove(ctx, top) {
 		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
 	}
 	var closedBy []uint32
@@ -328,6 +328,9 @@ func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 		}
 		if e.Kind != tree.Leave && e.err == nil {
 			e.err = b.findOld(ctx, e)
+		}
+		if b.inPlace && e.old.IsFile() && e.Type() == dfs.TypeFile && e.Mode&^e.old.Mode&0o066 != 0 {
+			b.note("warning: %q gets its old mode %o, which is more open than %o", e.path(), e.Mode&0o777, e.old.Mode&0o777)
 		}
 		defer e.release()
 		return take(e)

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/mirror/folder"
 	"dfs/mirror/restic"
+	"dfs/mirror/settings"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
@@ -97,4 +98,33 @@ func sparesTheHistoryOfAnEmptiedFolder(r *rig) {
 		r.is(proto.Unmarshal(must(Restore(ctx, r.fs, spec, nil, r.listen())).Settings, s), nil)
 		r.is([]any{len(s.Schedules), len(s.HistoryLimits), s.ScheduleAbove != nil, len(s.Quotas), r.stat(name).Layout}, want)
 	}
+}
+
+func knowsWhereItsOriginalsAre(r *rig) {
+	ctx := r.Context()
+	repo := must(restic.Init(ctx, must(store.Open(store.Location{URL: r.dir})), "pw"))
+	must(r.fs.MkdirAll(ctx, root, r.at("site/hr"), 0o755))
+	private, site := must(r.fs.MkdirAll(ctx, root, r.at("private"), 0o700)).Ino, r.stat("site").Ino
+	enter := func(name, at string) *tree.Record {
+		return &tree.Record{Kind: tree.Enter, Name: name, Inode: tree.Inode{Mode: dfs.TypeDir | 0o755, ID: uint64(r.stat(at).Ino)}}
+	}
+	_, _, err := repo.Backup(ctx, func(ctx context.Context, sink tree.Sink) error {
+		return errors.Join(sink(ctx, enter("", "site")), sink(ctx, enter("hr", "site/hr")), sink(ctx, &tree.Record{Kind: tree.Leave}), sink(ctx, &tree.Record{Kind: tree.Leave}))
+	}, restic.Options{Path: r.at("site"), Host: restic.HostOf(uint64(must(folder.ClusterMap(ctx, r.fs)).Cluster))})
+	r.is(err, nil)
+	restore := func(to, want string) {
+		spec := r.spec
+		spec.Path, spec.Password, spec.Delete = []byte(r.at(to)), []byte("pw"), true
+		_, err := Restore(ctx, r.fs, spec, func(dfs.Ino, time.Time) (settings.Grants, error) { return settings.Grants{}, nil }, r.listen())
+		if !strings.Contains(fmt.Sprint(err), want) {
+			r.Errorf("into %q: %v, want %s", to, err, want)
+		}
+	}
+	restore("", "lies above")
+	r.is(r.fs.Rename(ctx, root, site, "hr", private, "hr", 0), nil)
+	restore("site", "has moved since")
+	r.is(r.fs.Rename(ctx, root, private, "hr", site, "renamed", 0), nil)
+	restore("site", "<nil>")
+	r.is(errors.Join(r.fs.Rmdir(ctx, root, site, "hr"), r.fs.Rmdir(ctx, root, r.stat("").Ino, "site")), nil)
+	restore("", "lies above")
 }

@@ -1,0 +1,76 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/mirror/folder"
+)
+
+// The folders of a backup may still exist in the cluster, at their old places or elsewhere.
+
+// pathToday returns the original of a folder, and then the folders above it; none if it is gone, or out of sight.
+func (b *backup) pathToday(ctx context.Context, e *entry) (list []dfs.Attr, _ error) {
+	if !b.ownIDs || e.ID == 0 {
+		return nil, nil
+	}
+	at, err := b.fs.GetAttr(ctx, dfs.Ino(e.ID))
+	for ; err == nil && at.IsDir() && at.Nlink > 0 && len(list) < dfs.PathMax; at, err = b.parentOf(ctx, at.Ino) {
+		if list = append(list, at); at.Ino == b.fs.Root() {
+			return list, nil
+		}
+	}
+	if errors.Is(err, dfs.ESTALE) || errors.Is(err, dfs.ENOENT) || b.fs.Root() != dfs.RootIno {
+		err = nil
+	}
+	return nil, err
+}
+
+// targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
+func (b *backup) targetIsAbove(ctx context.Context, top *entry) bool {
+	today, _ := b.pathToday(ctx, top) // the restore meets a failure too, before it deletes
+	if slices.ContainsFunc(today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) ||
+		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
+		return true
+	}
+	at := path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
+	if there, _ := b.find(ctx, b.fs.Root(), at); there == 0 && !b.ownIDs { // another cluster may have another layout
+		return false
+	}
+	for at != "/" {
+		at = path.Dir(at)
+		if ino, _ := b.find(ctx, b.fs.Root(), at); ino == b.top.Ino {
+			return true
+		}
+	}
+	return false
+}
+
+// readerOfMoved names somebody who would get the copy of a folder, and cannot enter its original at its new place.
+func (b *backup) readerOfMoved(ctx context.Context, e *entry) (string, error) {
+	today, err := b.pathToday(ctx, e)
+	if len(today) == 0 {
+		return "", err
+	}
+	var copied, original []access.Gate
+	top := e
+	for ; top.in != nil; top = top.in {
+		copied = append(copied, folder.GateOf(&top.Inode))
+	}
+	above, err := b.pathToday(ctx, top)
+	for i, a := range slices.Concat(today, above) {
+		g, failure := folder.GateAt(ctx, b.fs, &a)
+		if err = errors.Join(err, failure); i < len(today) {
+			original = append(original, g)
+		} else {
+			copied = append(copied, g)
+		}
+	}
+	slices.Reverse(original)
+	slices.Reverse(copied)
+	return access.NewReader(original, copied, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}), err
+}
