@@ -67,7 +67,8 @@ func (w *walker) formerName(v, other meta.View, in, twin *row.Inode) (_ named, p
 // pickFormer picks a name that an inode has in one view, if it can one that the other view lacks. The path is empty if the caller
 // sees none. twin is the inode in the other view.
 func (w *walker) pickFormer(v, other meta.View, in, twin *row.Inode) (at named, path string, origin mirrorpb.Change_Origin, err error) {
-	if !in.IsDir() && in.Nlink == 1 && in.Change == twin.Change { // its folder has come into the tree, or has left it
+	byPath := w.req.Content && (exclude.Below(w.req.Exclude, "") || exclude.Below(w.baseLacks(), "")) // findOrigin may take a moved folder for new
+	if !in.IsDir() && in.Nlink == 1 && in.Change == twin.Change && !byPath {                          // its folder has come into the tree, or has left it
 		return at, "", 0, nil
 	}
 	names, err := w.namesOf(w.now, v, in)

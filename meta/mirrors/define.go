@@ -287,6 +287,7 @@ func (l *Leader) demote(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb.Copy, 
 	if err == nil {
 		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {
 			c.Fence = cmp.Or(c.Fence, mirrorpb.Copy_CLOSING)
+			c.FencedAfter = max(c.FencedAfter, c.State.Base.GetNumber()) // the target may have lost its copy since an earlier demotion
 			return nil
 		})
 	}

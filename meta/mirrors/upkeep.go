@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dfs"
 	"dfs/meta"
 	"dfs/proto/mirrorpb"
 )
@@ -27,6 +28,7 @@ func (l *Leader) upkeep() {
 				l.term.Log("cannot make the folder of a mirror read-only", err)
 			}
 			l.term.Log("cannot note the new path of a mirror", l.followPath(ctx, c))
+			l.term.Log("cannot give a backup the new folder at its path", l.followSuccessor(ctx, c))
 			l.term.Log("cannot remove the snapshots of a late copy", l.expire(ctx, c))
 			l.term.Log("cannot remove an old snapshot of a mirror", l.thin(ctx, c))
 		}
@@ -45,6 +47,33 @@ func (l *Leader) followPath(ctx context.Context, c *mirrorpb.Copy) error {
 			return nil
 		})
 	}
+	return err
+}
+
+// followSuccessor gives the backup of a removed folder the one that has its path, as after a restore. The next round asks the admin.
+func (l *Leader) followSuccessor(ctx context.Context, c *mirrorpb.Copy) error {
+	if c.Kind != mirrorpb.Copy_BACKUP || c.State.Origin == nil {
+		return nil
+	}
+	var next dfs.Attr
+	err := l.group.Read(ctx, func(v meta.View) error {
+		old, err := v.InodeRow(dfs.Ino(c.Folder))
+		if err == nil && (old == nil || old.Nlink == 0) {
+			if next, err = v.Walk(dfs.RootIno, string(c.Path)); err != nil {
+				next = dfs.Attr{}
+			}
+		}
+		return meta.FailureOf(err)
+	})
+	if err != nil || !next.IsDir() || next.Ino.IsHidden() || l.all().find(&mirrorpb.AddRequest{Folder: uint64(next.Ino), Kind: c.Kind, Plan: c.Plan}) != nil {
+		return err
+	}
+	_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {
+		c.Folder = uint64(next.Ino)
+		c.Orders.Edits++
+		c.Orders.Rounds++
+		return nil
+	})
 	return err
 }
 
