@@ -54,6 +54,16 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap, c dfs.Class) (f freeSpace) {
 	return f
 }
 
+// EvenSpace returns the space of a class as if all its servers were as full as the fullest one. A policy that is as wide as the
+// class puts as much on a small server as on a large one.
+func (k *Keeper) EvenSpace(c dfs.Class) (total, free uint64) {
+	share := 1.0
+	for _, x := range freeSpaceOf(k.cfg.Gossip(), k.group.Map(), c).servers {
+		total, share = total+x.Room(), min(share, float64(x.Free)/float64(max(x.Room(), 1)))
+	}
+	return total, uint64(share * float64(total))
+}
+
 // spaces returns the space of each class.
 func (k *Keeper) spaces() (list []freeSpace) {
 	m := k.group.Map()

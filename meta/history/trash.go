@@ -141,6 +141,9 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone 
 			if err != nil {
 				return nil, err
 			}
+			if attr.Layout, err = leastSafe(v, &attr); err != nil {
+				return nil, err
+			}
 			out.Entries = append(out.Entries, &adminpb.Trashed{
 				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
 				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(), Replaced: e.Replaced,
@@ -160,6 +163,34 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone 
 		}
 	}
 	return out, err
+}
+
+// leastSafe returns the policy of an inode, or that of its first extents if they have aged to less redundancy. A listing
+// cannot read all of them.
+func leastSafe(v meta.View, a *dfs.Attr) (dfs.Layout, error) {
+	least := a.Layout
+	if !a.IsFile() {
+		return least, nil
+	}
+	list, _, err := v.Extents(a.Ino, 0, 64)
+	for _, e := range list {
+		if l := e.Chunk.Layout(); l.Parity() < least.Parity() {
+			least = l
+		}
+	}
+	return least, meta.FailureOf(err)
+}
+
+// parityOf returns how many losses a restored inode survives, by its policy and by all of its data.
+func (k *Keeper) parityOf(a *dfs.Attr) int {
+	var stored dfs.Layout
+	if a.IsFile() && a.Alloc > 0 {
+		k.term.Log("cannot read how a restored file is stored", k.node.Frozen(func(v meta.View) (err error) {
+			stored, err = query.WeakestLayout(v, a.Ino)
+			return meta.FailureOf(err)
+		}))
+	}
+	return min(a.Layout.Parity(), cmp.Or(stored, a.Layout).Parity())
 }
 
 // isMissed is false for a mere older version. A folder with entries is more than that, whatever has its name since.
@@ -225,7 +256,7 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 			if out.Restored++; r.Attr.IsFile() && r.Attr.Area != areas[r.Attr.Ino] {
 				entered = append(entered, r.Attr)
 			}
-			if (r.Attr.IsFile() || r.Attr.IsDir()) && r.Attr.Layout.Parity() < folder.Layout.Parity() {
+			if (r.Attr.IsFile() || r.Attr.IsDir()) && k.parityOf(r.Attr) < folder.Layout.Parity() {
 				out.Weaker++
 			}
 		} else {

@@ -221,7 +221,7 @@ func (r *round) takes(ctx context.Context, l dfs.Layout, bytes uint64) bool {
 	if up < l.Width() {
 		refusal = fmt.Errorf("%s needs %d chunk servers, and %d are up", m.Classes().Policy(l), l.Width(), up)
 	} else if free < total/FreePart {
-		refusal = fmt.Errorf("class %s has less than a tenth of its space free", m.Classes().Name(l.Class()))
+		refusal = fmt.Errorf("class %s has less than a tenth of its space free, at least on one server", m.Classes().Name(l.Class()))
 	} else if _, prepared := r.refused[l]; !prepared { // a drain may have given the layout up
 		refusal, err = r.cfg.Chunks.Prepare(ctx, l, false)
 	}

@@ -52,7 +52,7 @@ func (l *leadership) addParts() {
 		defrag.Open = s.openMover
 	}
 	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.duties, s.openMover, l.change, history.IsRestoring)
-	l.jobs.Aging = rewrite.NewAging(l.jobs, rewrite.AgingConfig{Chunks: l.keeper, Space: s.capacity, Moving: l.copies.Moving})
+	l.jobs.Aging = rewrite.NewAging(l.jobs, rewrite.AgingConfig{Chunks: l.keeper, Space: l.history.EvenSpace, Moving: l.copies.Moving})
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },

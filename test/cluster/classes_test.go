@@ -321,3 +321,20 @@ func TestAgingDoesNotOutrunTheReportsOfFreeSpace(t *testing.T) {
 		}
 	})
 }
+
+func TestAgingStopsAtTheFullestServer(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Mem: true, Masters: 1, ChunkServers: 3, Reserve: 1})
+		c.Disk(c.addHardDisks()[0]).SetCapacity(16 << 20)
+		u := user{t, "u", c.Client()}
+		u.givesPolicy(u.mkdir(dfs.RootIno, "cold"), "copies=3,on=1")
+		u.writeFile("/cold/f", content(1, 14<<20+600<<10))
+		hot := u.mkdir(dfs.RootIno, "hot")
+		u.writeFile("/hot/f", content(2, 1<<20))
+		time.Sleep(15 * time.Second)
+		c.ok(c.setAging(hot, time.Second, coldPolicy))
+		c.awaitStatus("AGING_STUCK: .*class hdd has less than a tenth")
+		c.lieIn("/hot/f", dfs.DefaultLayout)
+	})
+}

@@ -285,6 +285,12 @@ func adminPolicy(t *testing.T, c *cluster, m *mount) {
 }
 
 func adminAging(t *testing.T, c *cluster, dir string) {
+	warns := func(text string, args ...string) {
+		line := c.line("admin", append([]string{"dfs", "--masters", strings.Join(c.addrs, ",")}, args...))
+		if out, err := exec.CommandContext(t.Context(), line[0], line[1:]...).CombinedOutput(); err != nil || !strings.Contains(string(out), text) {
+			t.Errorf("dfs %v: %v, %q; want %q in it", args, err, out, text)
+		}
+	}
 	file := filepath.Join(dir, "f")
 	must(t, os.Mkdir(dir, 0o755))
 	must(t, writeSynced(file, []byte(strings.Repeat("x", 1<<20))))
@@ -298,8 +304,11 @@ func adminAging(t *testing.T, c *cluster, dir string) {
 		return nil
 	}))
 	c.says(t, 0, "stored as ec=2+1", "where", file)
-	c.says(t, 0, "survives fewer losses", "policy", "apply", dir, "--yes", "--wait")
+	warns("survives fewer losses", "policy", "apply", dir, "--yes", "--wait")
 	c.says(t, 0, "", "policy", "age", dir, "--off")
+	c.says(t, 0, "", "trash", "set", dir, "1d", "--all")
+	must(t, os.Remove(file))
+	warns("less redundancy", "trash", "restore", file)
 }
 
 func adminDrill(t *testing.T, c *cluster) {
