@@ -56,7 +56,7 @@ func (k *Bucket) Find(key string, version object.VersionID, extents int) (o Obje
 		o.Attr.Ino = in.Ino.In(k.slot)
 	}
 	if o.Xattrs, err = k.V.ObjectXattrs(in); err == nil && extents > 0 {
-		o.Extents, o.More, err = k.V.ExtentsOf(in, 0, extents)
+		o.Extents, o.More, err = firstExtents(k.V, in, extents)
 	}
 	if in.S3.Digest.ETag == "" { // the digest of a copy says nothing of tags that its target had before
 		object.MarkStaleTags(o.Xattrs, &in.Attr, in.S3.DigestRow && o.Digest.ETag == "")
@@ -167,4 +167,18 @@ func CheckReplaced(v meta.View, folder dfs.Ino, name string, uid uint32) error {
 		return orVerdict(err, dfs.ENOENT)
 	}
 	return nil
+}
+
+// firstExtents reads the only extent of a small object by its key. A scan would cost an iterator over each level of the store.
+func firstExtents(v meta.View, in *row.Inode, limit int) (list []dfs.Extent, more bool, _ error) {
+	if in.Alloc > 0 && in.Size < dfs.RecordBytes {
+		if b, err := v.Rows.Get(row.Key2(row.KindExtent, in.BodyOf(), 0)); err != nil {
+			return nil, false, err
+		} else if b != nil {
+			if e, err := row.DecodeExtent(0, b); err != nil || e.End() == in.Size {
+				return []dfs.Extent{e}, false, err
+			}
+		}
+	}
+	return v.ExtentsOf(in, 0, limit)
 }
