@@ -58,7 +58,7 @@ func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorp
 	return err
 }
 
-// isPublished reports whether a folder lies in a bucket whose policy admits guests. They act as its owner, often root, so
+// isPublished reports whether a folder overlaps a bucket whose policy admits guests. They act as its owner, often root, so
 // the modes of a copy would not keep them out.
 func isPublished(v meta.View, folder dfs.Ino) (is bool, _ error) {
 	at, err := delta.Paths(v, dfs.RootIno, func() error { return nil })(folder)
@@ -66,7 +66,7 @@ func isPublished(v meta.View, folder dfs.Ino) (is bool, _ error) {
 		return false, err
 	}
 	err = history.EachS3Root(v, func(r history.S3Root) error {
-		if len(r.Policy) > 0 && contains(path.Clean("/"+r.Path), at) {
+		if bucket := path.Clean("/" + r.Path); len(r.Policy) > 0 && (contains(bucket, at) || contains(at, bucket)) {
 			p, unreadable := policy.ParseStored(r.Policy, r.Name)
 			is = is || unreadable != nil || p.Allows()
 		}

@@ -387,21 +387,25 @@ func TestPrivateSourceEntersNoBucketWithGuestsUnasked(t *testing.T) {
 		check(source.fs.Sync(ctx))
 		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 			public := `{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}}`
-			b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/"), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
+			b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/top"), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
 			return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Copied: true})).Errno).Err()
 		}))
+		private := t.TempDir()
+		check(os.Chmod(private, 0o700))
+		job := transfer.Job{Source: []byte(private), Manifest: []byte(t.TempDir()), Confirmed: true}
+		for _, to := range []string{"/", "/top/new"} {
+			job.Path = []byte(to)
+			if err := ingest.Import(ctx, target.fs, job, func(transfer.Event) {}); !strings.Contains(fmt.Sprint(err), "admits guests") {
+				t.Errorf("the import into %s: %v", to, err)
+			}
+		}
+		job.NewReaders = true
+		check(ingest.Import(ctx, target.fs, job, func(transfer.Event) {}))
+
+		check(errors.Join(target.fs.Rmdir(ctx, root, dfs.Ino(target.top), "new"), target.fs.Sync(ctx)))
 		id := target.follow(source, false, 0)
 		target.fails(id, "admits guests")
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.has(target.now(id).Snapshot, source.tree(0))
-
-		private := t.TempDir()
-		check(os.Chmod(private, 0o700))
-		job := transfer.Job{Source: []byte(private), Path: []byte("/new"), Manifest: []byte(t.TempDir())}
-		if err := ingest.Import(ctx, target.fs, job, func(transfer.Event) {}); !strings.Contains(fmt.Sprint(err), "admits guests") {
-			t.Errorf("the import: %v", err)
-		}
-		job.NewReaders = true
-		check(ingest.Import(ctx, target.fs, job, func(transfer.Event) {}))
 	})
 }

@@ -14,11 +14,11 @@ import (
 // The folders of a backup may still exist in the cluster, at their old places or elsewhere.
 
 // pathToday returns the original of a folder, and then the folders above it; none if it is gone, or out of sight.
-func (b *backup) pathToday(ctx context.Context, e *entry) (list []dfs.Attr, _ error) {
-	if !b.ownIDs || e.ID == 0 {
+func (b *backup) pathToday(ctx context.Context, id uint64) (list []dfs.Attr, _ error) {
+	if !b.ownIDs || id == 0 {
 		return nil, nil
 	}
-	at, err := b.fs.GetAttr(ctx, dfs.Ino(e.ID))
+	at, err := b.fs.GetAttr(ctx, dfs.Ino(id))
 	for ; err == nil && at.IsDir() && at.Nlink > 0 && len(list) < dfs.PathMax; at, err = b.parentOf(ctx, at.Ino) {
 		if list = append(list, at); at.Ino == b.fs.Root() {
 			return list, nil
@@ -32,7 +32,7 @@ func (b *backup) pathToday(ctx context.Context, e *entry) (list []dfs.Attr, _ er
 
 // targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
 func (b *backup) targetIsAbove(ctx context.Context, top *entry) bool {
-	today, _ := b.pathToday(ctx, top) // the restore meets a failure too, before it deletes
+	today, _ := b.pathToday(ctx, top.ID) // the restore meets a failure too, before it deletes
 	if slices.ContainsFunc(today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) ||
 		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
 		return true
@@ -50,9 +50,18 @@ func (b *backup) targetIsAbove(ctx context.Context, top *entry) bool {
 	return false
 }
 
+// targetIsBelow reports whether the target is a part of the original, and not its copy from an earlier run.
+func (b *backup) targetIsBelow(ctx context.Context, top *entry) bool {
+	if b.kinship(top, &b.top) == same {
+		return false
+	}
+	above, _ := b.pathToday(ctx, uint64(b.top.Ino)) // see targetIsAbove
+	return slices.ContainsFunc(above, func(a dfs.Attr) bool { return b.isOriginal(top, &a) })
+}
+
 // readerOfMoved names somebody who would get the copy of a folder, and cannot enter its original at its new place.
 func (b *backup) readerOfMoved(ctx context.Context, e *entry) (string, error) {
-	today, err := b.pathToday(ctx, e)
+	today, err := b.pathToday(ctx, e.ID)
 	if len(today) == 0 {
 		return "", err
 	}
@@ -61,7 +70,7 @@ func (b *backup) readerOfMoved(ctx context.Context, e *entry) (string, error) {
 	for ; top.in != nil; top = top.in {
 		copied = append(copied, folder.GateOf(&top.Inode))
 	}
-	above, err := b.pathToday(ctx, top)
+	above, err := b.pathToday(ctx, top.ID)
 	for i, a := range slices.Concat(today, above) {
 		g, failure := folder.GateAt(ctx, b.fs, &a)
 		if err = errors.Join(err, failure); i < len(today) {

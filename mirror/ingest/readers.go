@@ -242,11 +242,11 @@ func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
 // takeTop gives the first entry the rights that the target is to get, or refuses the target.
 func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)) error {
 	const next = "Nothing was changed: name a new folder, or add --allow-new-readers"
-	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
-		return nil
-	}
 	if err := j.checkGuests(ctx, top, note); err != nil {
 		return err
+	}
+	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
+		return nil
 	}
 	if !j.madeTop {
 		if err := j.mayFill(ctx, top, &j.top); isFatal(err) {
@@ -280,17 +280,17 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 
 // checkGuests keeps a private source out of a bucket that admits guests, unless the target is that source or its copy.
 func (j *job) checkGuests(ctx context.Context, top *entry, note func(string, ...any)) error {
-	if j.NewReaders || j.kinship(top, &j.top) == same {
+	if kin := j.kinship(top, &j.top); j.NewReaders || kin == same || kin == nameless {
 		return nil
 	}
-	const why = "the target lies in a bucket whose policy admits guests as its owner"
+	const why = "the target overlaps a bucket whose policy admits guests as its owner"
 	_, err := j.fs.Ask(ctx, root, j.top.Ino, questionOf(&mirrorpb.DeltaRequest{Published: true}))
 	switch errno, answered := errors.AsType[dfs.Errno](err); {
 	case !answered || errno == dfs.ETIMEDOUT || errno == dfs.EIO:
 		return err
 	case errno != dfs.EBUSY: // older masters do not know the question
-	case j.hidden || !folder.GateOf(&top.Inode).AdmitsAll(access.Exec):
-		return cli.Refusedf("the source keeps some users out, and %s. No file was copied: name another folder, or add --allow-new-readers", why)
+	case j.hidden || !folder.GateOf(&top.Inode).AdmitsAll(access.Exec): // a bucket has no mode, and so counts as private
+		return cli.Refusedf("the source may keep some users out, and %s. No file was copied: name another folder, or add --allow-new-readers", why)
 	default:
 		note("%s, so they may read private files too", why)
 	}

@@ -161,6 +161,9 @@ func (b *backup) open(ctx context.Context) error {
 	if b.Delete && b.targetHasFiles() && !b.inPlace && b.targetIsAbove(ctx, top) {
 		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
 	}
+	if b.Delete && b.targetHasFiles() && b.targetIsBelow(ctx, top) {
+		return cli.Refusedf("the target lies within the folder that is restored, and --delete would empty it for all of that folder. Nothing was changed: name its part of the backup with --only")
+	}
 	var closedBy []uint32
 	for _, g := range b.above {
 		if !g.AdmitsAll(access.Exec) {

@@ -121,6 +121,8 @@ func knowsWhereItsOriginalsAre(r *rig) {
 		}
 	}
 	restore("", "lies above")
+	must(r.fs.MkdirAll(ctx, root, r.at("site/hr/new"), 0o755))
+	restore("site/hr", "lies within")
 	r.is(r.fs.Rename(ctx, root, site, "hr", private, "hr", 0), nil)
 	restore("site", "has moved since")
 	r.is(r.fs.Rename(ctx, root, private, "hr", site, "renamed", 0), nil)
