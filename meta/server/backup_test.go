@@ -151,6 +151,12 @@ func TestClusterGoesOnFromABackup(t *testing.T) {
 		}
 		return len(r.Free)
 	}
+	eventually(t, "the new leader to trust its rows", func() error {
+		if !s.group.Guard().Allows() {
+			return errors.New("it deletes nothing yet")
+		}
+		return nil
+	})
 	if n := report(); n != 0 {
 		t.Error("a chunk of after the backup is deleted")
 	}
