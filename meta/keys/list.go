@@ -21,6 +21,14 @@ type Query struct {
 
 	AfterVersion object.VersionID // for ListVersions: the page begins with the older versions of After, or see object.FromBit
 	MayRepeat    bool             // if that version is gone, its key begins again. Else the listing fails with object.Unmet
+	HiddenMax    int              // the page ends after so many rows that the user may not see; 0: never
+	Hidden       Place            // of the last page. It only saves reading the rows up to there again
+}
+
+// Place is that of an old version or a delete marker. Numbers begin with 1.
+type Place struct {
+	Key    string
+	Number uint64
 }
 
 // Listed is an object, or a common prefix.
@@ -45,6 +53,7 @@ type Page struct {
 	Keys        []Listed
 	Next        string // the next page begins after this; empty: there is none
 	NextVersion object.VersionID
+	Hidden      Place   // in place of both: the page has ended at this row, whose key the user must not learn
 	Unordered   dfs.Ino // this folder needs an order index first, and the page is void
 }
 

@@ -101,6 +101,9 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 	k.listsVersions = true
 	l := &versionLister{lister: lister{Bucket: k, q: q, page: Page{NextVersion: object.FromBit}}}
 	err := l.resume()
+	if at := q.Hidden; at.Number != 0 {
+		l.from, l.hidden = max(l.from, versions.Position(at.Key, at.Number)), at.Key
+	}
 	wider := l.q
 	wider.Limit++
 	current, listErr := k.List(wider)
@@ -121,6 +124,9 @@ func (k *Bucket) ListVersions(q Query) (Page, error) {
 			x, files = &files[0], files[1:]
 		case x == nil || current.Next != "" && x.Key > current.Next:
 			l.page.Next = current.Next
+			return l.page, nil
+		case l.tired:
+			l.page.Hidden = Place{x.Key, l.rows[0].Number}
 			return l.page, nil
 		default:
 			x.Old, l.rows = x.Key == l.last || x.Key == l.hidden, l.rows[1:]
@@ -164,6 +170,7 @@ type versionLister struct {
 	lister
 	rows   []*row.OldVersion
 	ended  bool
+	tired  bool          // the first row is hidden, and the page has passed over enough of those
 	last   string        // the key that was listed last
 	hidden string        // that of the last row which the user may not see
 	folder string        // of the last row
@@ -173,11 +180,17 @@ type versionLister struct {
 // rowsAhead is how many rows one search reads. A delimiter may pass over them.
 const rowsAhead = 64
 
+// folderCost is how many rows take as long as the look at the permissions of a folder.
+const folderCost = 12
+
 // resume finds the beginning of the page. It leaves AfterVersion only if the key's file belongs to the page.
 func (l *versionLister) resume() error {
 	q := &l.q
 	id, including := q.AfterVersion&^object.FromBit, q.AfterVersion&object.FromBit != 0
-	if id == 0 || l.common(q.After) != "" {
+	if q.Hidden.Number != 0 {
+		q.AfterVersion = 0
+		return nil
+	} else if id == 0 || l.common(q.After) != "" {
 		if q.AfterVersion = 0; q.After != "" {
 			l.pass(q.After)
 		}
@@ -210,7 +223,7 @@ func (l *versionLister) jump(key string) {
 	l.from, l.rows = max(l.from, key), slices.DeleteFunc(l.rows, func(o *row.OldVersion) bool { return o.Key < key })
 }
 
-// peek returns the next row that the user may know of, or its common prefix; nil at the end.
+// peek returns the next row that the user may know of, or its common prefix; nil at the end. If it sets tired, it returns only a hidden key.
 func (l *versionLister) peek() (_ *Listed, err error) {
 	for {
 		if len(l.rows) == 0 && !l.ended {
@@ -222,16 +235,24 @@ func (l *versionLister) peek() (_ *Listed, err error) {
 		if err != nil || len(l.rows) == 0 {
 			return nil, err
 		}
-		o := l.rows[0]
+		o, cost := l.rows[0], 1
 		if folder := o.Key[:strings.LastIndexByte(o.Key, '/')+1]; l.at == nil || folder != l.folder {
 			if err := l.enter(folder); err != nil {
 				return nil, err
 			}
+			cost += folderCost
 		}
+		hidden := l.at == nil || !l.at.Admits(o, &l.viewer, 0) || l.ByACL && l.at.LostGate(o)
+		if hidden {
+			l.looked += cost
+		}
+		l.tired = hidden && l.q.HiddenMax > 0 && l.looked >= l.q.HiddenMax
 		switch common := l.common(o.Key); {
+		case l.tired:
+			return &Listed{Key: o.Key}, nil
 		case l.at == nil:
 			l.jump(l.folder + "\xff")
-		case !l.at.Admits(o, &l.viewer, 0) || l.ByACL && l.at.LostGate(o):
+		case hidden:
 			l.hidden, l.rows = o.Key, l.rows[1:]
 		case common != "":
 			return &Listed{Key: common}, nil

@@ -150,6 +150,8 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	lister := (*keys.Bucket).List
 	if req.Versions {
 		lister, q.AfterVersion, q.MayRepeat = (*keys.Bucket).ListVersions, object.VersionID(req.AfterVersion), req.Ages
+		q = l.marks.open(scope, q)
+		q.HiddenMax = hiddenMax()
 	}
 	var page keys.Page
 	out := &metapb.ListKeysReply{}
@@ -164,6 +166,9 @@ func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*m
 	})
 	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
 		return out, err
+	}
+	if page.Hidden.Number != 0 {
+		page.Next = l.marks.seal(scope, &q, &page)
 	}
 	// These files have come or gone during the request.
 	page.Keys = slices.DeleteFunc(page.Keys, func(x keys.Listed) bool { return !x.Old && slices.Contains(lost, x.Key) })

@@ -50,6 +50,7 @@ type Leader struct {
 	cfg      Config
 	roots    roots
 	sorted   keys.Sorted
+	marks    bookmarks
 	marking  singleflight.Group // by the folder of a bucket
 	moves    wait.Kick          // a request has met a folder that has moved
 	ordering turn.Mutex         // held over the proposal of an Order, so that several do not share a batch
@@ -58,7 +59,7 @@ type Leader struct {
 
 // Lead returns the Leader of a term.
 func Lead(t *duty.Term, cfg Config) *Leader {
-	l := &Leader{term: t, group: t.Group(), cfg: cfg, moves: wait.NewKick()}
+	l := &Leader{term: t, group: t.Group(), cfg: cfg, marks: newBookmarks(), moves: wait.NewKick()}
 	t.Go(l.followLoop)
 	return l
 }

@@ -1,13 +1,18 @@
 package gateway
 
 import (
+	"encoding/xml"
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"dfs"
+	"dfs/client/objects"
 	"dfs/internal/access"
 	"dfs/proto/metapb"
 )
@@ -200,4 +205,43 @@ func TestMovedFolderLeavesItsVersionsPrivate(t *testing.T) {
 	shows(t, s.root, "box?versions&prefix=moved", "Key", "moved/k moved/k")
 	must(t, s.root.Put("other", nil), s.root.Put("other?versioning", versioningOf("Enabled")))
 	refused(t, s.tree.Rename("box", "other/box"), dfs.EBUSY.Error())
+}
+
+func TestPagesEndAmongHiddenVersionsAndNameNone(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	eve := s.key(&metapb.AccessKey{Id: "eve"}, 1001, ".")
+	must(t, s.root.Put("box?versioning", versioningOf("Enabled")), s.tree.Mkdir("box/p", 0o700), s.tree.Sync())
+	for _, key := range []string{"a", "a", "z", "z"} {
+		must(t, s.root.Put("box/"+key, nil))
+	}
+	hidden := make([]objects.Removal, 500)
+	for i := range hidden {
+		hidden[i].Key = fmt.Sprintf("p/secret%03d/k", i)
+	}
+	must(t, s.store.Bucket(&metapb.Scope{Path: []byte("/box"), Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: []byte("/")}}).Remove(t.Context(), hidden...)...)
+	must(t, s.tree.Remove("box/p"), s.root.Put("box/p/secret250-open", nil), remove(s.root, "box/p/secret250-open"))
+
+	for _, forgottenAt := range []int{-1, 1, 2} {
+		var got []string
+		var page struct{ NextKeyMarker, NextVersionIdMarker string }
+		pages := 0
+		for ; pages == 0 || page.NextKeyMarker != ""; pages++ {
+			marker := page.NextKeyMarker
+			if pages == forgottenAt { // as for a new leader, which cannot decrypt it
+				marker = marker[:100] + strings.Repeat("A", 20) + marker[120:]
+			}
+			text, err := eve.Get("box?versions&key-marker=" + url.QueryEscape(marker) + "&version-id-marker=" + page.NextVersionIdMarker)
+			page.NextKeyMarker = ""
+			if must(t, err, xml.Unmarshal(text, &page)); regexp.MustCompile(`secret...[^-]`).Match(text) || pages > 20 {
+				t.Fatalf("page %d: %s", pages, text)
+			}
+			for _, found := range regexp.MustCompile(`<Key>(.*?)<.*?<IsLatest>(\w+)`).FindAllSubmatch(text, -1) {
+				got = append(got, fmt.Sprintf("%s:%s", found[1], found[2]))
+			}
+		}
+		if slices.Sort(got); pages < 3 || fmt.Sprint(got) != "[a:false a:true p/secret250-open:false p/secret250-open:true z:false z:true]" {
+			t.Errorf("%d pages: %v", pages, got)
+		}
+	}
 }
