@@ -203,16 +203,6 @@ func (v View) GroupChunks(pg dfs.PG) (uint64, error) {
 	return readNumber(v, row.Key1(row.KindGroup, uint64(pg)), "group")
 }
 
-// FilledGroups returns the placement groups that have chunk records. During a split it also has some of the next ones.
-func (v View) FilledGroups() (map[dfs.PG]bool, error) {
-	filled := map[dfs.PG]bool{}
-	err := v.Rows.Scan(row.Key0(row.KindGroup), row.Key0(row.KindGroup+1), func(k, _ []byte) (bool, error) {
-		filled[dfs.PG(row.Number(k, 0))] = true
-		return true, nil
-	})
-	return filled, err
-}
-
 // SessionIDs lists the sessions without reading their rows.
 func (v View) SessionIDs() (ids []dfs.SessionID, err error) {
 	err = v.Rows.Scan(row.Key0(row.KindSession), row.Key0(row.KindSession+1), func(k, _ []byte) (bool, error) {

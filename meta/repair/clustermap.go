@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/row"
 	"dfs/placement"
 	"dfs/rpc"
 )
@@ -68,7 +69,7 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 		if used, err = v.Layouts(); err != nil {
 			return err
 		}
-		filled, err = v.FilledGroups()
+		filled, err = filledGroups(v)
 		return err
 	})
 	if err != nil {
@@ -216,4 +217,14 @@ func (kp *Keeper) planStands(e dfs.Epoch) bool {
 	kp.mapMu.Lock()
 	defer kp.mapMu.Unlock()
 	return kp.planned == e && time.Since(kp.plannedAt) < planEvery
+}
+
+// filledGroups returns the placement groups that have chunk records. During a split it also has some of the next ones.
+func filledGroups(v meta.View) (map[dfs.PG]bool, error) {
+	filled := map[dfs.PG]bool{}
+	err := v.Rows.Scan(row.Key0(row.KindGroup), row.Key0(row.KindGroup+1), func(k, _ []byte) (bool, error) {
+		filled[dfs.PG(row.Number(k, 0))] = true
+		return true, nil
+	})
+	return filled, err
 }

@@ -245,7 +245,7 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 		if m, err = kp.group.MapOf(v); err != nil {
 			return err
 		}
-		filled, err = v.FilledGroups()
+		filled, err = filledGroups(v)
 		return err
 	})
 	if err != nil || same {
