@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/internal/format"
+	"dfs/internal/workfolder"
 	"dfs/meta/row"
 )
 
@@ -69,7 +70,10 @@ func (o *Create) apply(tx *tx) (Reply, error) {
 		dirs = 1
 	}
 	tx.changeDir(parent, 1, dirs)
-	return tx.attr(in), nil
+	if workfolder.Parks(o.Mode, o.Umask) && root(cred) && tx.memo.level >= TrustLevel && tx.memo.Rules&dfs.RuleTrash != 0 {
+		err = tx.putTrashRule(in.Ino, TrashRule{}, false)
+	}
+	return tx.attr(in), err
 }
 
 // check checks the request by itself, and returns the mode.

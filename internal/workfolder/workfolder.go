@@ -15,6 +15,10 @@ import (
 // anything. It takes nothing from a mode, and neither a source nor a system call can choose it.
 const Umask = 1 << 16
 
+// Parks reports whether a request makes the folder in which a mirror parks what it moves or removes. That has no trash:
+// its files have lost their names, and may be half written. The snapshots of the rounds keep them.
+func Parks(mode, umask uint32) bool { return mode == dfs.TypeDir && umask == Umask }
+
 // UnfinishedMode closes a new folder until it is filled. The sticky bit only tells it from one that root has closed.
 const UnfinishedMode = 0o1700
 

@@ -68,7 +68,9 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 	} else if req.InMirror {
 		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
 	} else if req.Published {
-		return &mirrorpb.DeltaReply{}, l.refusePublished(ctx, cred, folder)
+		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isPublished)
+	} else if req.Ruled {
+		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

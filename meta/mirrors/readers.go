@@ -75,13 +75,13 @@ func isPublished(v meta.View, folder dfs.Ino) (is bool, _ error) {
 	return is, err
 }
 
-// refusePublished fails with EBUSY for such a folder.
-func (l *Leader) refusePublished(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {
+// refuseIf answers a question of root about a folder: EBUSY is yes.
+func (l *Leader) refuseIf(ctx context.Context, cred dfs.Cred, folder dfs.Ino, test func(meta.View, dfs.Ino) (bool, error)) error {
 	if cred.UID != 0 {
 		return dfs.EPERM
 	}
 	return l.group.ReadLong(ctx, func(v meta.View) error {
-		is, err := isPublished(v, folder)
+		is, err := test(v, folder)
 		if is {
 			return dfs.EBUSY
 		}

@@ -90,6 +90,13 @@ func settingsOf(v meta.View, top dfs.Ino, at string, dropGroups func(*metapb.Cre
 	return proto.Marshal(out)
 }
 
+// hasRules reports whether a folder has settings that its attributes do not show.
+func hasRules(v meta.View, folder dfs.Ino) (bool, error) {
+	trash, err := v.Rows.Get(row.Key1(row.KindTrashRule, uint64(folder)))
+	ages, agingErr := v.Entry(meta.AgingTable, uint64(folder))
+	return trash != nil || ages.Revision != 0, cmp.Or(err, agingErr)
+}
+
 // addSubvolumes follows the quotas, which make subvolumes anyway.
 func addSubvolumes(v meta.View, paths func(dfs.Ino) (string, error), out *mirrorpb.Settings) error {
 	known := map[string]bool{"": true, "/": true}

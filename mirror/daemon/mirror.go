@@ -47,8 +47,8 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	case err != nil:
 	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
-	case own.Published && (r.Closed || r.ClosedAbove):
-		err = r.ask(mirrorpb.State_OPEN, "the source keeps some users out, and this folder overlaps a bucket whose policy admits guests as its owner: choose another folder, or run 'dfs mirror accept'")
+	case own.Published:
+		err = r.ask(mirrorpb.State_OPEN, "this folder overlaps a bucket whose policy admits guests as its owner, so they could read private files too: choose another folder, or run 'dfs mirror accept'")
 		s.MayOpen = hidden && err == nil
 	case own.PrivateAbove || !hidden && !own.Closed:
 	default:

@@ -379,20 +379,16 @@ func TestS3ShowsNoHalfRound(t *testing.T) {
 	})
 }
 
-func TestPrivateSourceEntersNoBucketWithGuestsUnasked(t *testing.T) {
+func TestNoSourceEntersABucketWithGuestsUnasked(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		source, target := newSites(t)
 		ctx := t.Context()
-		must(source.fs.SetAttr(ctx, root, dfs.Ino(source.top), client.SetAttr{Mode: new(uint32(0o700))}))
-		check(source.fs.Sync(ctx))
 		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 			public := `{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}}`
 			b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/top"), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
 			return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Copied: true})).Errno).Err()
 		}))
-		private := t.TempDir()
-		check(os.Chmod(private, 0o700))
-		job := transfer.Job{Source: []byte(private), Manifest: []byte(t.TempDir()), Confirmed: true}
+		job := transfer.Job{Source: []byte(t.TempDir()), Manifest: []byte(t.TempDir()), Confirmed: true}
 		for _, to := range []string{"/", "/top/new"} {
 			job.Path = []byte(to)
 			if err := ingest.Import(ctx, target.fs, job, func(transfer.Event) {}); !strings.Contains(fmt.Sprint(err), "admits guests") {
@@ -401,6 +397,10 @@ func TestPrivateSourceEntersNoBucketWithGuestsUnasked(t *testing.T) {
 		}
 		job.NewReaders = true
 		check(ingest.Import(ctx, target.fs, job, func(transfer.Event) {}))
+		job.NewReaders = false
+		if err := ingest.Import(ctx, target.fs, job, func(transfer.Event) {}); !strings.Contains(fmt.Sprint(err), "admits guests") {
+			t.Errorf("a later import: %v", err)
+		}
 
 		check(errors.Join(target.fs.Rmdir(ctx, root, dfs.Ino(target.top), "new"), target.fs.Sync(ctx)))
 		id := target.follow(source, false, 0)

@@ -355,3 +355,19 @@ func TestMirrorNamesASaferPolicyThatItsSourceInherits(t *testing.T) {
 		}
 	})
 }
+
+func TestWorkOfARoundSkipsTheTrash(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(target.top)
+		must(callAdmin(ctx, target.site, adminpb.AdminClient.SetTrash, &adminpb.SetTrashRequest{Ino: uint64(dfs.RootIno), Rule: &adminpb.TrashRule{KeepSeconds: 777, All: true}}))
+		check(source.fs.Unlink(ctx, root, dfs.Ino(source.top), "small"))
+		target.now(id)
+		target.promote(id)
+		check(target.fs.Unlink(ctx, root, top, "large"))
+		check(target.fs.Sync(ctx))
+		trash := must(target.fs.Lookup(ctx, root, top, dfs.TrashLongName))
+		if list := must(target.fs.ReadDir(ctx, root, trash.Ino, 0, 9, false)).Entries; len(list) != 1 || list[0].Name != "large" {
+			t.Errorf("the trash has %v", list)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
 	"dfs/object"
+	"dfs/proto/mirrorpb"
 )
 
 // Only a checked file of the same name replaces a file. Each other way in which the target loses data is a deletion, also a
@@ -28,8 +30,6 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 	case e.in == nil: // see takeTop
 	case e.Kind == tree.Enter && old.IsDir() && old.Size > 0 && j.kinship(e, old) == unmounted:
 		return errors.New("a file system was mounted there in an earlier run: mount it, exclude it, or remove its copy yourself")
-	case e.recreated && hasSettings(old):
-		return errors.New("the source has another folder here by now, and the old one is a subvolume or has a policy: move it away, or add --allow-new-readers")
 	case e.recreated:
 		return j.mayEmpty(ctx, from, e.path(), old, true)
 	case old.Type() == e.Type() || !folder.HoldsData(old):
@@ -47,8 +47,11 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 	return nil
 }
 
-func hasSettings(a *dfs.Attr) bool {
-	return a.IsDir() && (a.Area == a.Ino || a.Flags&dfs.FlagOwnPolicy != 0)
+func (j *job) hasSettings(ctx context.Context, dir *dfs.Attr) (bool, error) {
+	if dir.Area == dir.Ino || dir.Flags&dfs.FlagOwnPolicy != 0 {
+		return true, nil
+	}
+	return j.leaderSays(ctx, dir.Ino, &mirrorpb.DeltaRequest{Ruled: true})
 }
 
 // mayEmpty fails if anything below a name of the target has to stay.
@@ -56,9 +59,14 @@ func (j *job) mayEmpty(ctx context.Context, from origin, dir string, a *dfs.Attr
 	if !a.IsDir() {
 		return nil
 	}
+	if settingsStay {
+		if has, err := j.hasSettings(ctx, a); has || err != nil {
+			return cmp.Or(err, fmt.Errorf("the source has another folder here by now, and the old %q is a subvolume, or has a policy or a rule: move it away, or add --allow-new-readers", dir))
+		}
+	}
 	return folder.Each(ctx, j.fs, a.Ino, func(e *dfs.Entry) error {
 		at := path.Join(dir, e.Name)
-		if j.exempts(ctx, from, at, &e.Attr) || e.Attr.Flags&access.Protections != 0 || settingsStay && hasSettings(&e.Attr) {
+		if j.exempts(ctx, from, at, &e.Attr) || e.Attr.Flags&access.Protections != 0 {
 			return fmt.Errorf("a folder has this name in the target, and %q has to stay", at)
 		}
 		return j.mayEmpty(ctx, from, at, &e.Attr, settingsStay)

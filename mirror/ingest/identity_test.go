@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/client"
@@ -15,6 +16,7 @@ import (
 	"dfs/mirror/restic"
 	"dfs/mirror/store"
 	"dfs/mirror/tree"
+	"dfs/proto/adminpb"
 )
 
 func replacesARecreatedFolder(r *rig) {
@@ -39,6 +41,19 @@ func replacesARecreatedFolder(r *rig) {
 	r.spec.DryRun = true
 	r.run()
 	r.is(r.planned, "[]")
+}
+
+func dropsNoRule(r *rig) {
+	r.sh("mkdir -p ages plain trash/in")
+	r.run()
+	r.is(r.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := adminpb.NewAdminClient(conn).SetTrash(ctx, &adminpb.SetTrashRequest{Ino: uint64(r.stat("trash/in").Ino), Rule: &adminpb.TrashRule{KeepSeconds: 9}})
+		_, agingErr := adminpb.NewClassesClient(conn).SetAging(ctx, &adminpb.SetAgingRequest{Folder: uint64(r.stat("ages").Ino), Policy: "copies=3", AfterSeconds: 86400})
+		return errors.Join(err, agingErr)
+	}), nil)
+	r.sh("rm -r *; mkdir -p ages plain trash/in")
+	r.spec.Delete = true
+	r.run("ages", "trash")
 }
 
 func fillsNoFolderThatWasOpen(r *rig) {

@@ -78,8 +78,7 @@ type job struct {
 	standsIn      bool        // the owner of a private target is meant to differ, in place of the folders above the source
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
 	mixed         bool        // a name that the source lacks has stayed
-	hidden        bool        // a folder above the source keeps some users out
-	private       bool        // and none at or above the target does
+	private       bool        // a folder above the source keeps some users out, and none at or above the target does
 	keeper        uint32      // who owns the target then
 	unsure        atomic.Bool // a file was not copied, and the target may have its last good copy under any name
 

@@ -39,6 +39,7 @@ import (
 // rig is a local folder, a target, and what the last job has told.
 type rig struct {
 	*testing.T
+	c    *cluster.Cluster
 	fs   *client.FS
 	dir  string
 	spec transfer.Job
@@ -62,7 +63,7 @@ func TestJobs(t *testing.T) {
 		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
 		"changesATypeLast": changesATypeLast, "deletesNothingForANameThatIsTaken": deletesNothingForANameThatIsTaken, "restoresForNoNewReader": restoresForNoNewReader,
 		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile, "fillsNoFolderOfAStranger": fillsNoFolderOfAStranger, "sparesWhatWasExcluded": sparesWhatWasExcluded,
-		"replacesARecreatedFolder": replacesARecreatedFolder, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
+		"replacesARecreatedFolder": replacesARecreatedFolder, "dropsNoRule": dropsNoRule, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
 		"standsInForAPrivateParent": standsInForAPrivateParent, "sparesWhatTheBackupNeverHad": sparesWhatTheBackupNeverHad,
 		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
@@ -73,7 +74,7 @@ func TestJobs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			must(0, os.Chmod(filepath.Dir(dir), 0o755))
-			test(&rig{T: t, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to/" + name), Manifest: []byte(t.TempDir()), Confirmed: true}})
+			test(&rig{T: t, c: c, fs: c.Client(), dir: dir, spec: transfer.Job{Source: []byte(dir), Path: []byte("/to/" + name), Manifest: []byte(t.TempDir()), Confirmed: true}})
 		})
 	}
 }

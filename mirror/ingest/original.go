@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
@@ -8,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/internal/cli"
 	"dfs/mirror/folder"
 )
 
@@ -30,33 +32,43 @@ func (b *backup) pathToday(ctx context.Context, id uint64) (list []dfs.Attr, _ e
 	return nil, err
 }
 
-// targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
-func (b *backup) targetIsAbove(ctx context.Context, top *entry) bool {
-	today, _ := b.pathToday(ctx, top.ID) // the restore meets a failure too, before it deletes
-	if slices.ContainsFunc(today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) ||
-		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
-		return true
+// refuseWrongDepth keeps Delete from emptying a folder above or within the original.
+func (b *backup) refuseWrongDepth(ctx context.Context, top *entry) error {
+	if !b.Delete || !b.targetHasFiles() || b.inPlace {
+		return nil
 	}
-	at := path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
-	if there, _ := b.find(ctx, b.fs.Root(), at); there == 0 && !b.ownIDs { // another cluster may have another layout
-		return false
+	if above, err := b.targetIsAbove(ctx, top); above || err != nil {
+		return cmp.Or(err, cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target"))
 	}
-	for at != "/" {
-		at = path.Dir(at)
-		if ino, _ := b.find(ctx, b.fs.Root(), at); ino == b.top.Ino {
-			return true
-		}
+	above, err := b.pathToday(ctx, uint64(b.top.Ino))
+	if b.kinship(top, &b.top) != same && slices.ContainsFunc(above, func(a dfs.Attr) bool { return b.isOriginal(top, &a) }) {
+		return cli.Refusedf("the target lies within the folder that is restored, and --delete would empty it for all of that folder. Nothing was changed: name its part of the backup with --only")
 	}
-	return false
+	return err
 }
 
-// targetIsBelow reports whether the target is a part of the original, and not its copy from an earlier run.
-func (b *backup) targetIsBelow(ctx context.Context, top *entry) bool {
-	if b.kinship(top, &b.top) == same {
-		return false
+// targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
+func (b *backup) targetIsAbove(ctx context.Context, top *entry) (bool, error) {
+	today, err := b.pathToday(ctx, top.ID)
+	if err != nil {
+		return false, err
 	}
-	above, _ := b.pathToday(ctx, uint64(b.top.Ino)) // see targetIsAbove
-	return slices.ContainsFunc(above, func(a dfs.Attr) bool { return b.isOriginal(top, &a) })
+	if slices.ContainsFunc(today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) ||
+		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
+		return true, nil
+	}
+	at := path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
+	ino, err := b.find(ctx, b.fs.Root(), at)
+	if ino == 0 && !b.ownIDs { // another cluster may have another layout
+		return false, err
+	}
+	for at != "/" && err == nil {
+		at = path.Dir(at)
+		if ino, err = b.find(ctx, b.fs.Root(), at); ino == b.top.Ino {
+			return true, nil
+		}
+	}
+	return false, err
 }
 
 // readerOfMoved names somebody who would get the copy of a folder, and cannot enter its original at its new place.

@@ -3,7 +3,6 @@ package ingest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -230,7 +229,6 @@ func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 // source's top, and of those folders.
 func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
 	j.standsIn = len(closedBy) > 0 && j.top.UID == 0 || len(j.Only) > 0 && len(j.missing) > 0
-	j.hidden = len(closedBy) > 0
 	j.private = len(closedBy) > 0 && !j.NewReaders && !j.isClosed(ctx, j.top, owner)
 	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
 		j.keeper = owner
@@ -242,7 +240,7 @@ func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
 // takeTop gives the first entry the rights that the target is to get, or refuses the target.
 func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)) error {
 	const next = "Nothing was changed: name a new folder, or add --allow-new-readers"
-	if err := j.checkGuests(ctx, top, note); err != nil {
+	if err := j.checkGuests(ctx, top); err != nil {
 		return err
 	}
 	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
@@ -278,23 +276,17 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 	return nil
 }
 
-// checkGuests keeps a private source out of a bucket that admits guests, unless the target is that source or its copy.
-func (j *job) checkGuests(ctx context.Context, top *entry, note func(string, ...any)) error {
-	if kin := j.kinship(top, &j.top); j.NewReaders || kin == same || kin == nameless {
+// checkGuests keeps files out of a bucket that admits guests, whom no mode stops. Any file of the source may be private.
+// A restore may fill the original, or its own copy, whose buckets come from the backup.
+func (j *job) checkGuests(ctx context.Context, top *entry) error {
+	if kin := j.kinship(top, &j.top); j.NewReaders || len(j.Password) > 0 && (kin == same || kin == nameless) {
 		return nil
 	}
-	const why = "the target overlaps a bucket whose policy admits guests as its owner"
-	_, err := j.fs.Ask(ctx, root, j.top.Ino, questionOf(&mirrorpb.DeltaRequest{Published: true}))
-	switch errno, answered := errors.AsType[dfs.Errno](err); {
-	case !answered || errno == dfs.ETIMEDOUT || errno == dfs.EIO:
-		return err
-	case errno != dfs.EBUSY: // older masters do not know the question
-	case j.hidden || !folder.GateOf(&top.Inode).AdmitsAll(access.Exec): // a bucket has no mode, and so counts as private
-		return cli.Refusedf("the source may keep some users out, and %s. No file was copied: name another folder, or add --allow-new-readers", why)
-	default:
-		note("%s, so they may read private files too", why)
+	published, err := j.leaderSays(ctx, j.top.Ino, &mirrorpb.DeltaRequest{Published: true})
+	if published {
+		return cli.Refusedf("the target overlaps a bucket whose policy admits guests as its owner, so they could read private files too. No file was copied: name another folder, or add --allow-new-readers")
 	}
-	return nil
+	return err
 }
 
 // keepClosed takes from the top the rights that would open a private target.

@@ -158,11 +158,8 @@ func (b *backup) open(ctx context.Context) error {
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
-	if b.Delete && b.targetHasFiles() && !b.inPlace && b.targetIsAbove(ctx, top) {
-		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
-	}
-	if b.Delete && b.targetHasFiles() && b.targetIsBelow(ctx, top) {
-		return cli.Refusedf("the target lies within the folder that is restored, and --delete would empty it for all of that folder. Nothing was changed: name its part of the backup with --only")
+	if err := b.refuseWrongDepth(ctx, top); err != nil {
+		return err
 	}
 	var closedBy []uint32
 	for _, g := range b.above {

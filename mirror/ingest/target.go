@@ -106,6 +106,16 @@ func (j *job) awaitMounts(ctx context.Context) error {
 	return nil
 }
 
+// leaderSays asks a question about a folder, whose yes is EBUSY. Older masters do not know it, and so say no.
+func (j *job) leaderSays(ctx context.Context, dir dfs.Ino, question *mirrorpb.DeltaRequest) (bool, error) {
+	_, err := j.fs.Ask(ctx, root, dir, questionOf(question))
+	errno, answered := errors.AsType[dfs.Errno](err)
+	if !answered || errno == dfs.ETIMEDOUT || errno == dfs.EIO {
+		return false, err
+	}
+	return errno == dfs.EBUSY, nil
+}
+
 // findOld looks an entry up in the target. Its folder has been looked up.
 func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	switch {

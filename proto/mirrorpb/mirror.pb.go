@@ -452,6 +452,7 @@ type DeltaRequest struct {
 	Flush         bool                   `protobuf:"varint,9,opt,name=flush,proto3" json:"flush,omitempty"`                                // by root: no changes, but EBUSY if a mount that sees the top does not write back
 	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
 	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
+	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -559,6 +560,13 @@ func (x *DeltaRequest) GetFromExclude() *Patterns {
 func (x *DeltaRequest) GetPublished() bool {
 	if x != nil {
 		return x.Published
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetRuled() bool {
+	if x != nil {
+		return x.Ruled
 	}
 	return false
 }
@@ -3847,7 +3855,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xca\x02\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xe0\x02\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3860,7 +3868,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05flush\x18\t \x01(\bR\x05flush\x12:\n" +
 	"\ffrom_exclude\x18\n" +
 	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\x12\x1c\n" +
-	"\tpublished\x18\v \x01(\bR\tpublished\"\x1e\n" +
+	"\tpublished\x18\v \x01(\bR\tpublished\x12\x14\n" +
+	"\x05ruled\x18\f \x01(\bR\x05ruled\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
