@@ -141,7 +141,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone 
 			if err != nil {
 				return nil, err
 			}
-			if attr.Layout, err = leastSafe(v, &attr); err != nil {
+			if attr.Layout, err = query.LeastSafe(v, &attr, listedExtents); err != nil {
 				return nil, err
 			}
 			out.Entries = append(out.Entries, &adminpb.Trashed{
@@ -165,21 +165,8 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64, gone 
 	return out, err
 }
 
-// leastSafe returns the policy of an inode, or that of its first extents if they have aged to less redundancy. A listing
-// cannot read all of them.
-func leastSafe(v meta.View, a *dfs.Attr) (dfs.Layout, error) {
-	least := a.Layout
-	if !a.IsFile() {
-		return least, nil
-	}
-	list, _, err := v.Extents(a.Ino, 0, 64)
-	for _, e := range list {
-		if l := e.Chunk.Layout(); l.Parity() < least.Parity() {
-			least = l
-		}
-	}
-	return least, meta.FailureOf(err)
-}
+// listedExtents is how many extents of each file a listing reads to see whether it has aged to less redundancy.
+const listedExtents = 64
 
 // parityOf returns how many losses a restored inode survives, by its policy and by all of its data.
 func (k *Keeper) parityOf(a *dfs.Attr) int {

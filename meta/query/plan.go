@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"path"
 	"slices"
 
@@ -201,13 +202,32 @@ func (p *planner) noteSurprises(d Difference, same bool, name string) error {
 
 // WeakestLayout returns the layout of a file's least redundant bytes; 0 if it has none. A conversion moves only those bytes
 // of a snapshot that the file still has.
-func WeakestLayout(v meta.View, ino dfs.Ino) (weakest dfs.Layout, err error) {
-	err = v.EachExtentOf(ino, func(e dfs.Extent) error {
+func WeakestLayout(v meta.View, ino dfs.Ino) (dfs.Layout, error) {
+	return weakestOf(v, ino, 0, math.MaxInt)
+}
+
+// LeastSafe returns the policy of an inode, or the layout of one of its first extents if that has less redundancy.
+func LeastSafe(v meta.View, a *dfs.Attr, extents int) (dfs.Layout, error) {
+	if !a.IsFile() || a.Alloc == 0 {
+		return a.Layout, nil
+	}
+	least, err := weakestOf(v, a.Ino, a.Layout, extents)
+	return least, meta.FailureOf(err)
+}
+
+func weakestOf(v meta.View, ino dfs.Ino, weakest dfs.Layout, extents int) (dfs.Layout, error) {
+	err := v.EachExtentOf(ino, func(e dfs.Extent) error {
 		if l := e.Chunk.Layout(); weakest == 0 || l.Parity() < weakest.Parity() {
 			weakest = l
 		}
+		if extents--; extents == 0 {
+			return dfs.EEXIST // ends the scan
+		}
 		return nil
 	})
+	if extents == 0 {
+		err = nil
+	}
 	return weakest, err
 }
 
