@@ -7,49 +7,43 @@ import (
 	"dfs/meta/row"
 )
 
-// Snapshots have no quotas, schedules, limits of history or trash rules. From TrustLevel on, the last ones of a freed
+// Snapshots have no quotas, schedules, limits of history, trash or aging rules. From TrustLevel on, the last ones of a freed
 // folder stay in FormerRulesTable, and a restore gives them to the folder's heir.
-
-// FolderRules is these four rows of a folder; empty: it has none.
-type FolderRules struct{ quota, schedule, limit, trash string }
-
-// NeedBorder reports whether the rules make the folder a subvolume.
-func (r FolderRules) NeedBorder() bool { return r.quota+r.schedule+r.limit != "" }
 
 // RulesOf reads the rules that a folder has, or had when it was freed.
 func (v View) RulesOf(folder dfs.Ino) (FolderRules, error) {
 	n := uint64(folder)
 	e, err := v.Entry(FormerRulesTable, n)
 	if e.Revision != 0 {
-		d := row.Decode("former rules", e.Value)
-		r := FolderRules{d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax)}
-		return r, cmp.Or(err, d.Done())
+		return row.DecodeFolderRules(e.Value)
 	}
 	stored := func(k []byte) string {
 		b, failure := v.Rows.Get(k)
 		err = cmp.Or(err, failure)
 		return string(b)
 	}
-	r := FolderRules{quota: stored(QuotaID{Kind: FolderQuota, Number: n}.Key()), limit: stored(row.Key1(row.KindHistoryLimit, n)), trash: stored(row.Key1(row.KindTrashRule, n))}
+	r := FolderRules{Quota: stored(QuotaID{Kind: FolderQuota, Number: n}.Key()), Limit: stored(row.Key1(row.KindHistoryLimit, n)), Trash: stored(row.Key1(row.KindTrashRule, n))}
 	s, failure := v.Schedule(folder)
 	if s.Gaps = nil; s.Own {
-		r.schedule = string(s.Encode(nil))
+		r.Schedule = string(s.Encode(nil))
 	}
-	return r, cmp.Or(err, failure)
+	aging, agingErr := v.Entry(AgingTable, n)
+	r.Aging = string(aging.Value)
+	return r, cmp.Or(err, failure, agingErr)
 }
 
 // keepRules notes the rules of a folder that is being freed, if a snapshot may have it.
 func (tx *tx) keepRules(in *row.Inode) error {
-	if _, has := tx.memo.trashRules[in.Ino]; tx.memo.level < TrustLevel || !has && in.Area != in.Ino {
-		return nil
+	aging, err := tx.v.Entry(AgingTable, uint64(in.Ino))
+	if _, has := tx.memo.trashRules[in.Ino]; err != nil || tx.memo.level < TrustLevel || !has && aging.Revision == 0 && in.Area != in.Ino {
+		return err
 	}
 	holder, holderErr := tx.memo.Holder(tx.v, in.Area, in.LastIn)
 	r, err := tx.v.RulesOf(in.Ino)
 	if err = cmp.Or(err, holderErr); err != nil || holder == 0 || r == (FolderRules{}) {
 		return err
 	}
-	b := row.AppendString(row.AppendString(row.AppendString(row.AppendString([]byte{row.Version}, r.quota), r.schedule), r.limit), r.trash)
-	return tx.putEntry(&Entry{Table: FormerRulesTable, Key: uint64(in.Ino), Revision: 1, Value: b})
+	return tx.putEntry(&Entry{Table: FormerRulesTable, Key: uint64(in.Ino), Revision: 1, Value: r.Encode(nil)})
 }
 
 // inheritRules gives a new folder the rules of an old one. It is empty, so there is nothing to number or count.
@@ -59,23 +53,26 @@ func (tx *tx) inheritRules(heir, old *row.Inode) error {
 	}
 	r, err := tx.v.RulesOf(old.Ino)
 	n := uint64(heir.Ino)
-	if r.trash != "" {
-		rule, failure := row.DecodeTrashRule([]byte(r.trash))
+	if r.Trash != "" {
+		rule, failure := row.DecodeTrashRule([]byte(r.Trash))
 		err = cmp.Or(err, failure, tx.putTrashRule(heir.Ino, rule, false))
+	}
+	if r.Aging != "" {
+		err = cmp.Or(err, tx.putEntry(&Entry{Table: AgingTable, Key: n, Revision: 1, Value: []byte(r.Aging)}))
 	}
 	if err != nil || !r.NeedBorder() {
 		return err
 	}
 	err = tx.t.Set(row.Key1(row.KindArea, n), (&row.Area{Above: heir.Area, Whole: true}).Encode(nil))
-	if heir.Area = heir.Ino; r.quota != "" {
-		q, failure := row.DecodeQuota(QuotaID{Kind: FolderQuota, Number: n}, []byte(r.quota))
+	if heir.Area = heir.Ino; r.Quota != "" {
+		q, failure := row.DecodeQuota(QuotaID{Kind: FolderQuota, Number: n}, []byte(r.Quota))
 		err = cmp.Or(err, failure, tx.putQuota(&Quota{ID: q.ID, Max: q.Max, Soft: q.Soft, Grace: q.Grace, Counted: true, Since: tx.c.Time}))
 	}
-	if r.limit != "" {
-		err = cmp.Or(err, tx.t.Set(row.Key1(row.KindHistoryLimit, n), []byte(r.limit)))
+	if r.Limit != "" {
+		err = cmp.Or(err, tx.t.Set(row.Key1(row.KindHistoryLimit, n), []byte(r.Limit)))
 	}
-	if r.schedule != "" {
-		s, failure := row.DecodeSchedule(heir.Ino, []byte(r.schedule))
+	if r.Schedule != "" {
+		s, failure := row.DecodeSchedule(heir.Ino, []byte(r.Schedule))
 		err = cmp.Or(err, failure, tx.scheduleVolume(heir.Ino, s.Schedule))
 	}
 	return err

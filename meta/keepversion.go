@@ -139,7 +139,7 @@ func (tx *tx) copyVersion(from *row.Inode) (*row.Inode, error) {
 	ino, err := tx.nextIno()
 	digest, digestErr := (&KeyReader{V: tx.v}).Digest(from)
 	extents, extentsErr := tx.v.clipped(from, 0, from.Size)
-	in := &row.Inode{Attr: from.Attr, S3: from.S3}
+	in := &row.Inode{Attr: from.Attr, S3: from.S3, WroteAfter: from.WroteAfter}
 	in.Ino, in.Nlink, in.Size, in.Alloc, in.XattrBytes, in.S3.Digest, in.S3.DigestRow = ino, 0, 0, 0, 0, digest, false
 	tx.created(in)
 	if err = cmp.Or(err, digestErr, extentsErr, tx.copyXattrs(tx.v, from, in), tx.fill(in, extents)); digest.ETag == "" {

@@ -8,6 +8,7 @@ type (
 	Chunk        = row.Chunk
 	Entrance     = row.Entrance
 	Entry        = row.Entry
+	FolderRules  = row.FolderRules
 	Job          = row.Job
 	JobKind      = row.JobKind
 	JobState     = row.JobState

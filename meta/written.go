@@ -8,6 +8,6 @@ const WrittenLevel = 8
 // settleWritten gives a file the version of its bytes. The command must have made its last change of the inode.
 func (tx *tx) settleWritten(in *row.Inode) {
 	if in.IsFile() && (in.Written == 0 || tx.memo.level < WrittenLevel) {
-		in.Written = in.Change
+		in.SettleWritten(tx.memo.level >= TrustLevel)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,13 +16,14 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/metapb"
 )
 
 // Bounds of rules.
 const (
-	BytesMin = 1 << 20 // smaller files stay: they free little, and each read would cost a seek
+	BytesMin = row.DatedBytes // smaller files stay: they free little, and each read would cost a seek
 	AfterMax = 100 * 365 * 24 * time.Hour
 	RulesMax = 1024
 )
@@ -59,10 +61,25 @@ func List(v meta.View) (list []Rule, err error) {
 	return list, err
 }
 
-// Due reports whether a file is large enough, and older than a second. Its birth counts too, because rsync -a and tar bring
-// old mtimes.
-func Due(file *dfs.Attr, before int64) bool {
-	return file.Alloc >= BytesMin && max(file.Btime.Sec, min(file.Mtime.Sec, file.Ctime.Sec)) < before
+// Due reports whether a file is large enough, and was last written before a second. The mtime can only make it younger, because
+// cp -p, rsync -a and tar bring old ones.
+func Due(file *row.Inode, before int64) bool {
+	wrote := max(file.Btime.Sec+file.WroteAfter, file.Mtime.Sec)
+	return file.Alloc >= BytesMin && max(file.Btime.Sec, min(wrote, file.Ctime.Sec)) < before
+}
+
+// Targets returns the layouts that old files may get: those of the rules of existing folders, and of the storage classes of S3.
+func Targets(v meta.View, m *dfs.ClusterMap) ([]dfs.Layout, error) {
+	layouts := slices.Collect(maps.Values(object.StorageClassesOf(m)))
+	rules, err := List(v)
+	for _, r := range rules {
+		if dir, err := v.InodeRow(r.Folder); err != nil {
+			return nil, err
+		} else if dir != nil && dir.Nlink > 0 {
+			layouts = append(layouts, r.Layout)
+		}
+	}
+	return layouts, err
 }
 
 // Scope is what holds for the files of one folder.
@@ -72,7 +89,7 @@ type Scope struct {
 }
 
 // Kept returns the layouts in which bytes of a file may be, beside its policy. before turns an age into a date.
-func (s Scope) Kept(file *dfs.Attr, before func(time.Duration) time.Time) []dfs.Layout {
+func (s Scope) Kept(file *row.Inode, before func(time.Duration) time.Time) []dfs.Layout {
 	// Bytes in the file's own policy were written there, and not moved.
 	kept := slices.DeleteFunc(slices.Clone(s.Transitions), func(l dfs.Layout) bool { return l == file.Layout })
 	if s.Layout != 0 && Due(file, before(s.After).Unix()) {

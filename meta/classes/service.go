@@ -104,7 +104,15 @@ func (s *Service) SetAging(ctx context.Context, req *adminpb.SetAgingRequest) (*
 	}
 	var refusal error
 	var changes []meta.Entry
-	err = l.Group().Read(ctx, func(v meta.View) error { changes, refusal = entryOf(v, rule); return nil })
+	err = l.Group().Read(ctx, func(v meta.View) error {
+		changes, refusal = entryOf(v, rule)
+		dir, err := v.GetAttr(rule.Folder)
+		if rule.Layout != 0 && refusal == nil && rule.Layout.Parity() < dir.Layout.Parity() { // safer subfolders keep their files
+			out.Warning = fmt.Sprintf("old files get less redundancy, also in snapshots: %s survives the loss of %d of its servers, and the folder's policy %s of %d",
+				out.Policy, rule.Layout.Parity(), m.Classes().Policy(dir.Layout), dir.Layout.Parity())
+		}
+		return meta.FailureOf(err)
+	})
 	switch err = cmp.Or(err, refusal); {
 	case err != nil || len(changes) == 0 || req.DryRun && rule.Layout == 0:
 		return out, err

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/aging"
 	"dfs/meta/row"
 	"dfs/placement"
 )
@@ -51,7 +52,7 @@ func HasChunks(v meta.View, l dfs.Layout) (bool, error) {
 	return len(next) > 0 && next[0].ID.Layout() == l, err
 }
 
-// giveUpUnused gives up the layouts that need a server, and that no chunk, file or folder has.
+// giveUpUnused gives up the layouts that need a server, and that no chunk, file, folder, aging rule or storage class has.
 func (kp *Keeper) giveUpUnused(ctx context.Context, server string) error {
 	var m *dfs.ClusterMap
 	var unused []dfs.Layout
@@ -63,8 +64,12 @@ func (kp *Keeper) giveUpUnused(ctx context.Context, server string) error {
 		if i := IndexByName(rest, server, UsedName); i >= 0 {
 			rest = slices.Delete(rest, i, i+1)
 		}
+		targets, err := aging.Targets(v, m)
+		if err != nil {
+			return err
+		}
 		wide := layoutsOf(m)
-		maps.DeleteFunc(wide, func(l dfs.Layout, _ bool) bool { return placement.Holds(rest, l) == nil })
+		maps.DeleteFunc(wide, func(l dfs.Layout, _ bool) bool { return placement.Holds(rest, l) == nil || slices.Contains(targets, l) })
 		unused, err = unusedOf(ctx, v, wide)
 		return err
 	})

@@ -17,6 +17,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/errand"
 	"dfs/meta/group"
+	"dfs/meta/row"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -59,17 +60,24 @@ func (a Ager) due(ctx context.Context, req *metapb.DueRowsRequest) (*metapb.DueR
 	}
 	err := a.Group.Node().Frozen(func(v meta.View) error {
 		rules, err := aging.Load(v, a.Group.Map())
-		if err != nil || len(places) == 0 {
+		top := dfs.Ino(req.Versions.GetFolder())
+		if len(places) > 0 {
+			top = places[0].Ino
+		}
+		if err != nil || top == 0 {
 			return err
 		}
-		rules.Set(aging.Rule{Folder: places[0].Ino, Layout: dfs.Layout(req.Layout)}) // that of a dry run is not stored
+		rules.Set(aging.Rule{Folder: top, Layout: dfs.Layout(req.Layout)}) // that of a dry run is not stored
+		if len(places) == 0 {
+			return dueVersions(ctx, v, rules, req, out)
+		}
 		for looked := 0; looked < dueLook && len(places) > 0 && ctx.Err() == nil; looked++ {
 			last := len(places) - 1
 			scope, scopeErr := rules.At(v, places[last].Ino)
 			p, err := nextPart(readingOf(v), places)
 			if failure := errors.Join(scopeErr, meta.FailureOf(err)); failure != nil {
 				return failure
-			} else if err != nil || scope.Folder != places[0].Ino || last == meta.PlacesMax {
+			} else if err != nil || scope.Folder != top || last == meta.PlacesMax {
 				places = places[:last]
 				continue
 			}
@@ -82,6 +90,9 @@ func (a Ager) due(ctx context.Context, req *metapb.DueRowsRequest) (*metapb.DueR
 			}
 			places, looked = p.rest, looked+len(p.files)
 		}
+		if len(places) == 0 {
+			out.Versions = &metapb.VersionPlace{Folder: uint64(top)}
+		}
 		return ctx.Err()
 	})
 	for _, p := range places {
@@ -92,15 +103,15 @@ func (a Ager) due(ctx context.Context, req *metapb.DueRowsRequest) (*metapb.DueR
 
 // dueFile returns nil for a file that stays. One that a lifecycle rule has moved does, or the two rules would take turns.
 func dueFile(v meta.View, ino dfs.Ino, scope aging.Scope, before int64) (*metapb.DueRowsReply_File, error) {
-	attr, err := v.GetAttr(ino)
-	if err != nil || scope.Layout == 0 || !aging.Due(&attr, before) {
+	in, err := v.InodeRow(ino)
+	if in == nil || scope.Layout == 0 || !aging.Due(in, before) {
 		return nil, meta.FailureOf(err)
 	}
 	k, err := storageOf(readingOf(v), ino, scope.Layout, scope.Transitions...)
 	if k.aged != nil {
 		return nil, err
 	}
-	return &metapb.DueRowsReply_File{Ino: uint64(ino), Written: attr.Written, Change: attr.Change, Links: attr.Nlink, Bytes: k.other}, err
+	return &metapb.DueRowsReply_File{Ino: uint64(ino), Written: in.Written, Change: in.Change, Links: in.Nlink, Bytes: k.other}, err
 }
 
 func (a Ager) rate() int64 { return a.Group.Map().Setting("aging-rate", agingRate) }
@@ -167,14 +178,15 @@ func runsOf(ino, area dfs.Ino, list []dfs.Extent) (runs [][]dfs.FileExtent) {
 	return runs
 }
 
-// eachStep calls step with the extents of a file that pick wants, about stepBytes at a time. It ends if the file is removed.
-func eachStep(read reading, ino dfs.Ino, pick func(meta.View, *dfs.Attr, dfs.Extent) (bool, error), step func(*dfs.Attr, []dfs.Extent) error) error {
+// eachStep calls step with the extents of a file that pick wants, about stepBytes at a time. It ends if the file is removed, or
+// if moves is false before a step.
+func eachStep(read reading, ino dfs.Ino, moves func(meta.View, *row.Inode) bool, pick func(meta.View, *dfs.Attr, dfs.Extent) (bool, error), step func(*dfs.Attr, []dfs.Extent) error) error {
 	for off, more := uint64(0), true; more; {
 		var attr dfs.Attr
 		var picked []dfs.Extent
 		err := read(func(v meta.View) error {
 			in, err := v.InodeRow(ino)
-			if more = false; in == nil {
+			if more = false; in == nil || !moves(v, in) {
 				return err
 			}
 			var list []dfs.Extent

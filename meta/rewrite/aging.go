@@ -163,7 +163,7 @@ func (a *Aging) walk(ctx context.Context, rule aging.Rule, fn func([]*metapb.Due
 	req := &metapb.DueRowsRequest{
 		Places: []*metapb.WalkPlace{{Folder: uint64(rule.Folder)}}, Layout: uint32(rule.Layout), Before: g.Guard().Calendar().Before(rule.After).Unix(),
 	}
-	for len(req.Places) > 0 {
+	for len(req.Places) > 0 || req.Versions != nil {
 		began := time.Now()
 		part, err := errand.Run(ctx, g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (*metapb.DueRowsReply, error) {
 			req.Index = index
@@ -178,7 +178,7 @@ func (a *Aging) walk(ctx context.Context, rule aging.Rule, fn func([]*metapb.Due
 		for _, f := range part.Files {
 			due.Files, due.Bytes = due.Files+1, due.Bytes+int64(f.Bytes)
 		}
-		req.Places = part.Places
+		req.Places, req.Versions = part.Places, part.Versions
 	}
 	return due, took, nil
 }

@@ -13,6 +13,7 @@ import (
 	"dfs/meta/aging"
 	"dfs/meta/duty"
 	"dfs/meta/errand"
+	"dfs/meta/row"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -119,8 +120,9 @@ func (r *round) move(ctx context.Context, list []offer) error {
 		if r.refused[o.layout] {
 			continue
 		}
-		err := eachStep(r.jobs.group.Node().LocalRead, o.ino, func(v meta.View, file *dfs.Attr, e dfs.Extent) (bool, error) {
-			if file.Written != o.written || e.Chunk.Layout() == o.layout || i < walked && !r.stillRuled(v, o) {
+		moves := func(v meta.View, in *row.Inode) bool { return r.stillDue(v, in, o, i < walked) }
+		err := eachStep(r.jobs.group.Node().LocalRead, o.ino, moves, func(v meta.View, file *dfs.Attr, e dfs.Extent) (bool, error) {
+			if e.Chunk.Layout() == o.layout {
 				return false, nil
 			}
 			c, _, err := v.Chunk(e.Chunk)
@@ -140,12 +142,17 @@ func (r *round) move(ctx context.Context, list []offer) error {
 	return r.flush(ctx)
 }
 
-// stillRuled reports whether all names of a file still lie below a rule with the layout. Its turn may come hours after the
-// walk, when it has been moved, or its folder has a safer policy. After a failure its bytes stay.
-func (r *round) stillRuled(v meta.View, o offer) bool {
-	in, _ := v.InodeRow(o.ino)
-	if in == nil {
+// stillDue reports whether a file is unwritten since its offer, and after a walk, whether all its names still lie below a rule with
+// the layout. Its turn may come hours later, when it has been moved, or its folder has a safer policy. After a failure its bytes stay.
+func (r *round) stillDue(v meta.View, in *row.Inode, o offer, walked bool) bool {
+	switch {
+	case in == nil || in.Written != o.written:
 		return false
+	case !walked:
+		return true
+	case in.IsOldVersion():
+		scope, err := scopeOfVersion(v, r.ruled, in)
+		return err == nil && scope.Layout == o.layout
 	}
 	for _, name := range in.Backlinks {
 		if scope, err := r.ruled.At(v, name.Folder); err != nil || scope.Layout != o.layout {

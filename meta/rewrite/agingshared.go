@@ -74,7 +74,7 @@ func (r *round) moveShared(ctx context.Context) error {
 		err := r.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			maps.DeleteFunc(s.files, func(_ dfs.Ino, f dueSharer) bool {
 				in, _ := v.InodeRow(f.ino) // after a failure its bytes stay
-				return in == nil || in.Written != f.written || f.walked && !r.stillRuled(v, f.offer)
+				return !r.stillDue(v, in, f.offer, f.walked)
 			})
 			rows, done, err = repair.UsersOf(ctx, v.EachExtentRow, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
 			return err

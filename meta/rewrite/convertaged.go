@@ -10,6 +10,7 @@ import (
 	"dfs/meta/aging"
 	"dfs/meta/group"
 	"dfs/meta/guard"
+	"dfs/meta/row"
 )
 
 // A conversion leaves the bytes that aging has moved. Else it would bring each old file back, and aging would move it again.
@@ -31,9 +32,12 @@ func agedLayouts(now guard.Calendar, v meta.View, rules aging.Rules, m member) (
 	if len(rules) == 0 || m.folder == 0 {
 		return nil, nil
 	}
+	file, err := v.InodeRow(m.ino)
+	if file == nil {
+		return nil, meta.FailureOf(err)
+	}
 	scope, err := rules.At(v, m.folder)
-	file, attrErr := v.GetAttr(m.ino)
-	return scope.Kept(&file, now.Before), cmp.Or(err, meta.FailureOf(attrErr))
+	return scope.Kept(file, now.Before), err
 }
 
 func (c *conversion) calendar() guard.Calendar { return c.jobs.group.Guard().Calendar() }
@@ -60,7 +64,8 @@ func (c *conversion) convertAround(ctx context.Context, ino dfs.Ino, layout dfs.
 	} else if replies[0].Errno != dfs.OK {
 		return replies[0].Errno
 	}
-	return eachStep(c.jobs.group.Node().LocalRead, ino, func(_ meta.View, _ *dfs.Attr, e dfs.Extent) (bool, error) {
+	always := func(meta.View, *row.Inode) bool { return true }
+	return eachStep(c.jobs.group.Node().LocalRead, ino, always, func(_ meta.View, _ *dfs.Attr, e dfs.Extent) (bool, error) {
 		return e.Chunk.Layout() != layout && !slices.Contains(aged, e.Chunk.Layout()), nil
 	}, func(file *dfs.Attr, list []dfs.Extent) error {
 		err := c.mover.RewriteAs(ctx, runsOf(ino, file.Area, list), layout)

@@ -221,6 +221,8 @@ type Inode struct {
 	S3        objectMarks
 	Backlinks []Backlink
 
+	WroteAfter int64 // seconds from the birth of a file to its last write; see SettleWritten
+
 	Dirty   bool
 	InPlace bool   // the change is nothing that a snapshot has to keep
 	SameID  bool   // the name that the command adds shares the id of its version
@@ -256,6 +258,7 @@ const (
 	inodeObject
 	inodeBacklinks
 	inodeMovedAt
+	inodeWroteAfter
 	inodeEnd
 )
 
@@ -285,6 +288,7 @@ func (in *Inode) Encode(b []byte) []byte {
 	set(inodeHides, in.Hides)
 	set(inodeDescent, in.Descent != Descent{})
 	set(inodeMovedAt, in.MovedAt != 0)
+	set(inodeWroteAfter, in.WroteAfter != 0)
 	set(inodeObject, in.S3 != objectMarks{})
 	set(inodeBacklinks, len(in.Backlinks) > 0)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
@@ -343,6 +347,9 @@ func (in *Inode) Encode(b []byte) []byte {
 	}
 	if has&inodeMovedAt != 0 {
 		b = binary.AppendUvarint(b, uint64(in.MovedAt))
+	}
+	if has&inodeWroteAfter != 0 {
+		b = binary.AppendUvarint(b, uint64(in.WroteAfter))
 	}
 	if has&inodeObject != 0 {
 		b = in.S3.encode(b)
@@ -431,6 +438,9 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 	if has&inodeMovedAt != 0 {
 		in.MovedAt = int64(d.positive())
 	}
+	if has&inodeWroteAfter != 0 {
+		in.WroteAfter = int64(d.positive())
+	}
 	if has&inodeObject != 0 {
 		in.S3.read(&d)
 		in.Flags |= in.S3.flags()
@@ -444,6 +454,18 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 // NewBytes notes that the command changes the bytes or the size of a file. No ETag outlives them.
 func (in *Inode) NewBytes() {
 	in.Written, in.S3.Digest, in.Edited = 0, object.Digest{}, in.Edited || in.S3.Digest.ETag != ""
+}
+
+// DatedBytes is the size from which a file has the time of its last write. Smaller ones never age, and most rows are theirs.
+const DatedBytes = 1 << 20
+
+// SettleWritten gives a file the version of its new bytes, and with dated their time. No attribute tells that time: cp -p sets
+// an old mtime, and chmod a new ctime.
+func (in *Inode) SettleWritten(dated bool) {
+	in.Written, in.WroteAfter = in.Change, 0
+	if dated && in.Alloc >= DatedBytes {
+		in.WroteAfter = max(in.Ctime.Sec-in.Btime.Sec, 0)
+	}
 }
 
 // KeyedAt returns a second before which a key has not had this object. A digest that a mount has copied proves nothing about that:

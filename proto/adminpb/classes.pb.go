@@ -186,6 +186,7 @@ type AgingRule struct {
 	// Of a dry run, or of this leader's last pass.
 	DueFiles      uint64 `protobuf:"varint,5,opt,name=due_files,json=dueFiles,proto3" json:"due_files,omitempty"`
 	DueBytes      uint64 `protobuf:"varint,6,opt,name=due_bytes,json=dueBytes,proto3" json:"due_bytes,omitempty"`
+	Warning       string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"` // of SetAging: the rule lowers redundancy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +261,13 @@ func (x *AgingRule) GetDueBytes() uint64 {
 		return x.DueBytes
 	}
 	return 0
+}
+
+func (x *AgingRule) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type AgingRulesRequest struct {
@@ -591,14 +599,15 @@ const file_classes_proto_rawDesc = "" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\x12#\n" +
 	"\rafter_seconds\x18\x03 \x01(\x03R\fafterSeconds\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xae\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xc8\x01\n" +
 	"\tAgingRule\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x16\n" +
 	"\x06policy\x18\x03 \x01(\tR\x06policy\x12#\n" +
 	"\rafter_seconds\x18\x04 \x01(\x03R\fafterSeconds\x12\x1b\n" +
 	"\tdue_files\x18\x05 \x01(\x04R\bdueFiles\x12\x1b\n" +
-	"\tdue_bytes\x18\x06 \x01(\x04R\bdueBytes\"\x13\n" +
+	"\tdue_bytes\x18\x06 \x01(\x04R\bdueBytes\x12\x18\n" +
+	"\awarning\x18\a \x01(\tR\awarning\"\x13\n" +
 	"\x11AgingRulesRequest\"c\n" +
 	"\x0fAgingRulesReply\x12-\n" +
 	"\x05rules\x18\x01 \x03(\v2\x17.dfs.admin.v1.AgingRuleR\x05rules\x12!\n" +

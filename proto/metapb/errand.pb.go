@@ -782,19 +782,81 @@ func (x *WalkPlace) GetCookie() uint64 {
 	return 0
 }
 
+// The old versions of objects follow when a walk has met all names.
+type VersionPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"` // of the rule
+	Bucket        uint64                 `protobuf:"varint,2,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Position      []byte                 `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionPlace) Reset() {
+	*x = VersionPlace{}
+	mi := &file_errand_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionPlace) ProtoMessage() {}
+
+func (x *VersionPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionPlace.ProtoReflect.Descriptor instead.
+func (*VersionPlace) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *VersionPlace) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *VersionPlace) GetBucket() uint64 {
+	if x != nil {
+		return x.Bucket
+	}
+	return 0
+}
+
+func (x *VersionPlace) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 type DueRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Places        []*WalkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // from the folder of the rule down
 	Layout        uint32                 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`
-	Before        int64                  `protobuf:"varint,4,opt,name=before,proto3" json:"before,omitempty"` // files are due that are older than this second
+	Before        int64                  `protobuf:"varint,4,opt,name=before,proto3" json:"before,omitempty"`    // files are due that are older than this second
+	Versions      *VersionPlace          `protobuf:"bytes,5,opt,name=versions,proto3" json:"versions,omitempty"` // without places
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DueRowsRequest) Reset() {
 	*x = DueRowsRequest{}
-	mi := &file_errand_proto_msgTypes[14]
+	mi := &file_errand_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +868,7 @@ func (x *DueRowsRequest) String() string {
 func (*DueRowsRequest) ProtoMessage() {}
 
 func (x *DueRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[14]
+	mi := &file_errand_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +881,7 @@ func (x *DueRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueRowsRequest.ProtoReflect.Descriptor instead.
 func (*DueRowsRequest) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{14}
+	return file_errand_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DueRowsRequest) GetIndex() uint64 {
@@ -850,17 +912,25 @@ func (x *DueRowsRequest) GetBefore() int64 {
 	return 0
 }
 
+func (x *DueRowsRequest) GetVersions() *VersionPlace {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
 type DueRowsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Files         []*DueRowsReply_File   `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
-	Places        []*WalkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"` // empty: the walk has ended
+	Places        []*WalkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
+	Versions      *VersionPlace          `protobuf:"bytes,3,opt,name=versions,proto3" json:"versions,omitempty"` // without this and places, the walk has ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DueRowsReply) Reset() {
 	*x = DueRowsReply{}
-	mi := &file_errand_proto_msgTypes[15]
+	mi := &file_errand_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +942,7 @@ func (x *DueRowsReply) String() string {
 func (*DueRowsReply) ProtoMessage() {}
 
 func (x *DueRowsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[15]
+	mi := &file_errand_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +955,7 @@ func (x *DueRowsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueRowsReply.ProtoReflect.Descriptor instead.
 func (*DueRowsReply) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{15}
+	return file_errand_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DueRowsReply) GetFiles() []*DueRowsReply_File {
@@ -902,6 +972,13 @@ func (x *DueRowsReply) GetPlaces() []*WalkPlace {
 	return nil
 }
 
+func (x *DueRowsReply) GetVersions() *VersionPlace {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
 type MoveBytesRequest struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	Index         uint64                   `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -912,7 +989,7 @@ type MoveBytesRequest struct {
 
 func (x *MoveBytesRequest) Reset() {
 	*x = MoveBytesRequest{}
-	mi := &file_errand_proto_msgTypes[16]
+	mi := &file_errand_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1001,7 @@ func (x *MoveBytesRequest) String() string {
 func (*MoveBytesRequest) ProtoMessage() {}
 
 func (x *MoveBytesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[16]
+	mi := &file_errand_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1014,7 @@ func (x *MoveBytesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveBytesRequest.ProtoReflect.Descriptor instead.
 func (*MoveBytesRequest) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{16}
+	return file_errand_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MoveBytesRequest) GetIndex() uint64 {
@@ -965,7 +1042,7 @@ type MoveBytesReply struct {
 
 func (x *MoveBytesReply) Reset() {
 	*x = MoveBytesReply{}
-	mi := &file_errand_proto_msgTypes[17]
+	mi := &file_errand_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1054,7 @@ func (x *MoveBytesReply) String() string {
 func (*MoveBytesReply) ProtoMessage() {}
 
 func (x *MoveBytesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[17]
+	mi := &file_errand_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1067,7 @@ func (x *MoveBytesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveBytesReply.ProtoReflect.Descriptor instead.
 func (*MoveBytesReply) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{17}
+	return file_errand_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MoveBytesReply) GetBytes() uint64 {
@@ -1025,7 +1102,7 @@ type CheckRowsReply_Problem struct {
 
 func (x *CheckRowsReply_Problem) Reset() {
 	*x = CheckRowsReply_Problem{}
-	mi := &file_errand_proto_msgTypes[18]
+	mi := &file_errand_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1114,7 @@ func (x *CheckRowsReply_Problem) String() string {
 func (*CheckRowsReply_Problem) ProtoMessage() {}
 
 func (x *CheckRowsReply_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[18]
+	mi := &file_errand_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1163,7 @@ type SearchRowsReply_Hit struct {
 
 func (x *SearchRowsReply_Hit) Reset() {
 	*x = SearchRowsReply_Hit{}
-	mi := &file_errand_proto_msgTypes[19]
+	mi := &file_errand_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1175,7 @@ func (x *SearchRowsReply_Hit) String() string {
 func (*SearchRowsReply_Hit) ProtoMessage() {}
 
 func (x *SearchRowsReply_Hit) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[19]
+	mi := &file_errand_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1232,7 @@ type CountRowsReply_Use struct {
 
 func (x *CountRowsReply_Use) Reset() {
 	*x = CountRowsReply_Use{}
-	mi := &file_errand_proto_msgTypes[20]
+	mi := &file_errand_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1244,7 @@ func (x *CountRowsReply_Use) String() string {
 func (*CountRowsReply_Use) ProtoMessage() {}
 
 func (x *CountRowsReply_Use) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[20]
+	mi := &file_errand_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1307,7 @@ type CountRowsReply_Linked struct {
 
 func (x *CountRowsReply_Linked) Reset() {
 	*x = CountRowsReply_Linked{}
-	mi := &file_errand_proto_msgTypes[21]
+	mi := &file_errand_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1319,7 @@ func (x *CountRowsReply_Linked) String() string {
 func (*CountRowsReply_Linked) ProtoMessage() {}
 
 func (x *CountRowsReply_Linked) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[21]
+	mi := &file_errand_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1376,7 @@ type DueRowsReply_File struct {
 
 func (x *DueRowsReply_File) Reset() {
 	*x = DueRowsReply_File{}
-	mi := &file_errand_proto_msgTypes[22]
+	mi := &file_errand_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1388,7 @@ func (x *DueRowsReply_File) String() string {
 func (*DueRowsReply_File) ProtoMessage() {}
 
 func (x *DueRowsReply_File) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[22]
+	mi := &file_errand_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1401,7 @@ func (x *DueRowsReply_File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueRowsReply_File.ProtoReflect.Descriptor instead.
 func (*DueRowsReply_File) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{15, 0}
+	return file_errand_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *DueRowsReply_File) GetIno() uint64 {
@@ -1374,7 +1451,7 @@ type MoveBytesRequest_Step struct {
 
 func (x *MoveBytesRequest_Step) Reset() {
 	*x = MoveBytesRequest_Step{}
-	mi := &file_errand_proto_msgTypes[23]
+	mi := &file_errand_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1463,7 @@ func (x *MoveBytesRequest_Step) String() string {
 func (*MoveBytesRequest_Step) ProtoMessage() {}
 
 func (x *MoveBytesRequest_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[23]
+	mi := &file_errand_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1476,7 @@ func (x *MoveBytesRequest_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveBytesRequest_Step.ProtoReflect.Descriptor instead.
 func (*MoveBytesRequest_Step) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{16, 0}
+	return file_errand_proto_rawDescGZIP(), []int{17, 0}
 }
 
 func (x *MoveBytesRequest_Step) GetIno() uint64 {
@@ -1502,15 +1579,21 @@ const file_errand_proto_rawDesc = "" +
 	"\x05paths\x18\x04 \x03(\fR\x05paths\";\n" +
 	"\tWalkPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x16\n" +
-	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"\x86\x01\n" +
+	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"Z\n" +
+	"\fVersionPlace\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x16\n" +
+	"\x06bucket\x18\x02 \x01(\x04R\x06bucket\x12\x1a\n" +
+	"\bposition\x18\x03 \x01(\fR\bposition\"\xbd\x01\n" +
 	"\x0eDueRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x06places\x18\x02 \x03(\v2\x16.dfs.meta.v1.WalkPlaceR\x06places\x12\x16\n" +
 	"\x06layout\x18\x03 \x01(\rR\x06layout\x12\x16\n" +
-	"\x06before\x18\x04 \x01(\x03R\x06before\"\xec\x01\n" +
+	"\x06before\x18\x04 \x01(\x03R\x06before\x125\n" +
+	"\bversions\x18\x05 \x01(\v2\x19.dfs.meta.v1.VersionPlaceR\bversions\"\xa3\x02\n" +
 	"\fDueRowsReply\x124\n" +
 	"\x05files\x18\x01 \x03(\v2\x1e.dfs.meta.v1.DueRowsReply.FileR\x05files\x12.\n" +
-	"\x06places\x18\x02 \x03(\v2\x16.dfs.meta.v1.WalkPlaceR\x06places\x1av\n" +
+	"\x06places\x18\x02 \x03(\v2\x16.dfs.meta.v1.WalkPlaceR\x06places\x125\n" +
+	"\bversions\x18\x03 \x01(\v2\x19.dfs.meta.v1.VersionPlaceR\bversions\x1av\n" +
 	"\x04File\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x18\n" +
 	"\awritten\x18\x02 \x01(\x04R\awritten\x12\x16\n" +
@@ -1552,7 +1635,7 @@ func file_errand_proto_rawDescGZIP() []byte {
 	return file_errand_proto_rawDescData
 }
 
-var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_errand_proto_goTypes = []any{
 	(*AwaitRowsRequest)(nil),       // 0: dfs.meta.v1.AwaitRowsRequest
 	(*AwaitRowsReply)(nil),         // 1: dfs.meta.v1.AwaitRowsReply
@@ -1568,53 +1651,56 @@ var file_errand_proto_goTypes = []any{
 	(*CountRowsRequest)(nil),       // 11: dfs.meta.v1.CountRowsRequest
 	(*CountRowsReply)(nil),         // 12: dfs.meta.v1.CountRowsReply
 	(*WalkPlace)(nil),              // 13: dfs.meta.v1.WalkPlace
-	(*DueRowsRequest)(nil),         // 14: dfs.meta.v1.DueRowsRequest
-	(*DueRowsReply)(nil),           // 15: dfs.meta.v1.DueRowsReply
-	(*MoveBytesRequest)(nil),       // 16: dfs.meta.v1.MoveBytesRequest
-	(*MoveBytesReply)(nil),         // 17: dfs.meta.v1.MoveBytesReply
-	(*CheckRowsReply_Problem)(nil), // 18: dfs.meta.v1.CheckRowsReply.Problem
-	(*SearchRowsReply_Hit)(nil),    // 19: dfs.meta.v1.SearchRowsReply.Hit
-	(*CountRowsReply_Use)(nil),     // 20: dfs.meta.v1.CountRowsReply.Use
-	(*CountRowsReply_Linked)(nil),  // 21: dfs.meta.v1.CountRowsReply.Linked
-	(*DueRowsReply_File)(nil),      // 22: dfs.meta.v1.DueRowsReply.File
-	(*MoveBytesRequest_Step)(nil),  // 23: dfs.meta.v1.MoveBytesRequest.Step
-	(*Extent)(nil),                 // 24: dfs.meta.v1.Extent
+	(*VersionPlace)(nil),           // 14: dfs.meta.v1.VersionPlace
+	(*DueRowsRequest)(nil),         // 15: dfs.meta.v1.DueRowsRequest
+	(*DueRowsReply)(nil),           // 16: dfs.meta.v1.DueRowsReply
+	(*MoveBytesRequest)(nil),       // 17: dfs.meta.v1.MoveBytesRequest
+	(*MoveBytesReply)(nil),         // 18: dfs.meta.v1.MoveBytesReply
+	(*CheckRowsReply_Problem)(nil), // 19: dfs.meta.v1.CheckRowsReply.Problem
+	(*SearchRowsReply_Hit)(nil),    // 20: dfs.meta.v1.SearchRowsReply.Hit
+	(*CountRowsReply_Use)(nil),     // 21: dfs.meta.v1.CountRowsReply.Use
+	(*CountRowsReply_Linked)(nil),  // 22: dfs.meta.v1.CountRowsReply.Linked
+	(*DueRowsReply_File)(nil),      // 23: dfs.meta.v1.DueRowsReply.File
+	(*MoveBytesRequest_Step)(nil),  // 24: dfs.meta.v1.MoveBytesRequest.Step
+	(*Extent)(nil),                 // 25: dfs.meta.v1.Extent
 }
 var file_errand_proto_depIdxs = []int32{
-	18, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
-	19, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
+	19, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
+	20, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
 	10, // 2: dfs.meta.v1.CountRowsRequest.quotas:type_name -> dfs.meta.v1.QuotaName
-	20, // 3: dfs.meta.v1.CountRowsReply.uses:type_name -> dfs.meta.v1.CountRowsReply.Use
-	21, // 4: dfs.meta.v1.CountRowsReply.linked:type_name -> dfs.meta.v1.CountRowsReply.Linked
+	21, // 3: dfs.meta.v1.CountRowsReply.uses:type_name -> dfs.meta.v1.CountRowsReply.Use
+	22, // 4: dfs.meta.v1.CountRowsReply.linked:type_name -> dfs.meta.v1.CountRowsReply.Linked
 	10, // 5: dfs.meta.v1.CountRowsReply.inner:type_name -> dfs.meta.v1.QuotaName
 	13, // 6: dfs.meta.v1.DueRowsRequest.places:type_name -> dfs.meta.v1.WalkPlace
-	22, // 7: dfs.meta.v1.DueRowsReply.files:type_name -> dfs.meta.v1.DueRowsReply.File
-	13, // 8: dfs.meta.v1.DueRowsReply.places:type_name -> dfs.meta.v1.WalkPlace
-	23, // 9: dfs.meta.v1.MoveBytesRequest.steps:type_name -> dfs.meta.v1.MoveBytesRequest.Step
-	10, // 10: dfs.meta.v1.CountRowsReply.Use.quota:type_name -> dfs.meta.v1.QuotaName
-	10, // 11: dfs.meta.v1.CountRowsReply.Linked.quota:type_name -> dfs.meta.v1.QuotaName
-	24, // 12: dfs.meta.v1.MoveBytesRequest.Step.extents:type_name -> dfs.meta.v1.Extent
-	2,  // 13: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
-	4,  // 14: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
-	6,  // 15: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
-	8,  // 16: dfs.meta.v1.Errand.TreeRows:input_type -> dfs.meta.v1.TreeRowsRequest
-	11, // 17: dfs.meta.v1.Errand.CountRows:input_type -> dfs.meta.v1.CountRowsRequest
-	14, // 18: dfs.meta.v1.Errand.DueRows:input_type -> dfs.meta.v1.DueRowsRequest
-	16, // 19: dfs.meta.v1.Errand.MoveBytes:input_type -> dfs.meta.v1.MoveBytesRequest
-	0,  // 20: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
-	3,  // 21: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
-	5,  // 22: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
-	7,  // 23: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
-	9,  // 24: dfs.meta.v1.Errand.TreeRows:output_type -> dfs.meta.v1.TreeRowsReply
-	12, // 25: dfs.meta.v1.Errand.CountRows:output_type -> dfs.meta.v1.CountRowsReply
-	15, // 26: dfs.meta.v1.Errand.DueRows:output_type -> dfs.meta.v1.DueRowsReply
-	17, // 27: dfs.meta.v1.Errand.MoveBytes:output_type -> dfs.meta.v1.MoveBytesReply
-	1,  // 28: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	14, // 7: dfs.meta.v1.DueRowsRequest.versions:type_name -> dfs.meta.v1.VersionPlace
+	23, // 8: dfs.meta.v1.DueRowsReply.files:type_name -> dfs.meta.v1.DueRowsReply.File
+	13, // 9: dfs.meta.v1.DueRowsReply.places:type_name -> dfs.meta.v1.WalkPlace
+	14, // 10: dfs.meta.v1.DueRowsReply.versions:type_name -> dfs.meta.v1.VersionPlace
+	24, // 11: dfs.meta.v1.MoveBytesRequest.steps:type_name -> dfs.meta.v1.MoveBytesRequest.Step
+	10, // 12: dfs.meta.v1.CountRowsReply.Use.quota:type_name -> dfs.meta.v1.QuotaName
+	10, // 13: dfs.meta.v1.CountRowsReply.Linked.quota:type_name -> dfs.meta.v1.QuotaName
+	25, // 14: dfs.meta.v1.MoveBytesRequest.Step.extents:type_name -> dfs.meta.v1.Extent
+	2,  // 15: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
+	4,  // 16: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
+	6,  // 17: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
+	8,  // 18: dfs.meta.v1.Errand.TreeRows:input_type -> dfs.meta.v1.TreeRowsRequest
+	11, // 19: dfs.meta.v1.Errand.CountRows:input_type -> dfs.meta.v1.CountRowsRequest
+	15, // 20: dfs.meta.v1.Errand.DueRows:input_type -> dfs.meta.v1.DueRowsRequest
+	17, // 21: dfs.meta.v1.Errand.MoveBytes:input_type -> dfs.meta.v1.MoveBytesRequest
+	0,  // 22: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
+	3,  // 23: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
+	5,  // 24: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
+	7,  // 25: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
+	9,  // 26: dfs.meta.v1.Errand.TreeRows:output_type -> dfs.meta.v1.TreeRowsReply
+	12, // 27: dfs.meta.v1.Errand.CountRows:output_type -> dfs.meta.v1.CountRowsReply
+	16, // 28: dfs.meta.v1.Errand.DueRows:output_type -> dfs.meta.v1.DueRowsReply
+	18, // 29: dfs.meta.v1.Errand.MoveBytes:output_type -> dfs.meta.v1.MoveBytesReply
+	1,  // 30: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_errand_proto_init() }
@@ -1629,7 +1715,7 @@ func file_errand_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_errand_proto_rawDesc), len(file_errand_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

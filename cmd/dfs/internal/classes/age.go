@@ -91,19 +91,28 @@ func (g Commands) age(cmd *cobra.Command, path string, req *adminpb.SetAgingRequ
 		if err != nil {
 			return err
 		}
+		warnOf(cmd, rule)
 		rule.Path = []byte(path)
 		return g.emitRules(cmd, req.Folder, &adminpb.AgingRulesReply{Rules: []*adminpb.AgingRule{rule}})
 	}
 	if changes {
-		if _, err := command.Call(cmd.Context(), g.service, path, adminpb.ClassesClient.SetAging, req); err != nil {
+		rule, err := command.Call(cmd.Context(), g.service, path, adminpb.ClassesClient.SetAging, req)
+		if err != nil {
 			return err
 		}
+		warnOf(cmd, rule)
 	}
 	all, err := command.Call(cmd.Context(), g.service, path, adminpb.ClassesClient.AgingRules, &adminpb.AgingRulesRequest{})
 	if err != nil {
 		return err
 	}
 	return g.emitRules(cmd, req.Folder, all)
+}
+
+func warnOf(cmd *cobra.Command, rule *adminpb.AgingRule) {
+	if rule.Warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", rule.Warning)
+	}
 }
 
 // patiently is service without a time limit.

@@ -31,7 +31,7 @@ const (
 	unread    obstacle = "not restored: any trash in %v, which you may not read. Their owners or root can restore it"
 	outdated  obstacle = "not restored: the last versions of %v, which have other names or have skipped the trash. Restore each by its path for an earlier version"
 	newerOne  obstacle = "not restored, because another removal has newer versions: %v. Restore each by its path"
-	noRules   obstacle = "made anew, and so without their own policy, quota, schedule or trash rule: %v. Set those again"
+	noRules   obstacle = "made anew, and so without their own policy, quota, schedule, aging or trash rule: %v. Set those again"
 	movedAway obstacle = "not restored, because mv has taken them, or their folder, to a place with fewer readers: %v. Add --allow-new-readers to have them here too"
 	lostData  obstacle = "back, but with data in lost chunks: %v. See 'dfs check --lost'"
 	notPut    obstacle = "not restored: %v. Restore each by its path"
