@@ -128,7 +128,7 @@ type Object struct {
 	Digest object.Digest
 	Xattrs []object.Xattr
 	Closed bool       // its mode keeps others out, or that of a folder from the bucket down
-	Stored dfs.Layout // of its first bytes, if the cluster has storage classes
+	Stored dfs.Layout // of its bytes, if the cluster has storage classes, or for a copy onto itself
 
 	Rights *metapb.OldRights // in a snapshot or of an old version, after CopiedTo
 

@@ -22,15 +22,21 @@ func (b *batch) holdRules(ctx context.Context) error {
 	b.expiring.RLock()
 	b.ends = append(b.ends, b.expiring.RUnlock)
 	return b.group.Read(ctx, func(v meta.View) error {
-		scope, now := b.req.Changes[0].Scope, &metapb.Bucket{}
-		_, err := entryOf(v, meta.BucketTable, scope.RulesOf, now)
-		if !bytes.Equal(scope.RulesSum, object.RulesSum(now.Settings)) {
+		same, err := sameRules(v, b.req.Changes[0].Scope)
+		if !same {
 			for i := range b.commands {
 				b.commands[i].Op = &meta.Refuse{Errno: object.Unmet}
 			}
 		}
 		return err
 	})
+}
+
+// sameRules reports whether a bucket still has the lifecycle rules that a request goes by.
+func sameRules(v meta.View, scope *metapb.Scope) (bool, error) {
+	now := &metapb.Bucket{}
+	_, err := entryOf(v, meta.BucketTable, scope.GetRulesOf(), now)
+	return bytes.Equal(scope.GetRulesSum(), object.RulesSum(now.Settings)), err
 }
 
 // mayExpire keeps all versions of a key whose newest data cannot be read. One of them may be its last readable state.

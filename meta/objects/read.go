@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -42,6 +43,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		extents = foundExtents
 	}
 	hasClasses := l.group.Map().Settings[object.StorageClassesSetting] != ""
+	ontoItself := bytes.Equal(req.CopyTo, req.Key)
 	var shown *keys.Bucket
 	find := func(k *keys.Bucket) (err error) {
 		if !scope.ByRules {
@@ -57,8 +59,8 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		if !req.About && !req.Place && (err == nil || errors.Is(err, dfs.ENOENT)) {
 			err = cmp.Or(l.refuseHalfRound(k, scope, &o.Attr), err)
 		}
-		if !req.About && !req.Place && err == nil && scope.Snapshot == "" && hasClasses {
-			out.Stored, err = storedAs(k.V, o.Attr.Ino, false)
+		if !req.About && !req.Place && err == nil && scope.Snapshot == "" && (hasClasses || ontoItself) {
+			out.Stored, _, err = storedAs(k.V, o.Attr.Ino, ontoItself)
 		}
 		return err
 	}

@@ -37,8 +37,8 @@ type Config struct {
 	Cred       func(session uint64, p *metapb.Cred) dfs.Cred
 	Stepping   func() bool // some file is between the steps of a cut
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
-	Age        func(file *dfs.Attr, to dfs.Layout)         // has its bytes moved soon
-	Mirrored   func(ctx context.Context, path string) bool // a mirror is at, above or below it
+	Age        func(file *dfs.Attr, to dfs.Layout, due func(meta.View) bool) // see rewrite.Aging.Offer
+	Mirrored   func(ctx context.Context, path string) bool                   // a mirror is at, above or below it
 	// HalfRound is mirrors.Leader.ShowsHalfRound.
 	HalfRound func(v meta.View, folder dfs.Ino, seen []dfs.Ino, file *dfs.Attr) bool
 }

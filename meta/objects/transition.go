@@ -10,8 +10,10 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/keys"
+	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // Transition hands objects to the leader's aging. A file with a second name stays, because the rule may not concern that one.
@@ -29,19 +31,26 @@ func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest)
 	if layout == 0 || scope.Snapshot != "" {
 		return &metapb.TransitionReply{Errno: uint32(dfs.EINVAL)}, nil
 	}
-	var files []dfs.Attr
+	// An object's turn may come hours later, when it has other tags, another key or other rules.
+	area, rules := rpc.Identity(ctx).Area, req.Scope
+	stillDue := func(v meta.View, x *metapb.ListedKey) bool {
+		k, err := l.open(v.Within(area), scope)
+		if same, _ := sameRules(v, rules); err != nil || !same { // after a failure it waits for the next sweep
+			return false
+		}
+		file, _ := mayMove(k, x, layout)
+		return file != nil
+	}
+	var offers []func()
 	var closed error
 	err = l.inBucket(ctx, l.readLong, scope, func(k *keys.Bucket) error {
 		if session, _, err := k.V.Session(dfs.SessionID(req.Session)); err != nil || session.Restrict&dfs.ReadOnly != 0 {
 			return duty.OrErrno(err, dfs.EROFS)
 		}
-		files, closed = nil, nil
+		offers, closed = nil, nil
 		for _, x := range req.Keys {
-			o, err := k.Find(x.Key[:min(len(x.Key), object.KeyMax)], object.VersionID(x.Version), 0)
-			if a := o.Attr; err == nil && a.IsFile() && a.Nlink <= 1 && uint64(a.Ino) == x.Ino && a.Written == x.Written {
-				if k.MayAge(x.Key, &a, layout) {
-					files = append(files, a)
-				}
+			if file, err := mayMove(k, x, layout); file != nil {
+				offers = append(offers, func() { l.cfg.Age(file, layout, func(v meta.View) bool { return stillDue(v, x) }) })
 			} else if errors.Is(err, dfs.EACCES) {
 				closed = err
 			} else if meta.FailureOf(err) != nil {
@@ -50,35 +59,55 @@ func (s *Service) Transition(ctx context.Context, req *metapb.TransitionRequest)
 		}
 		return nil
 	})
-	for i := 0; i < len(files) && err == nil; i++ {
-		l.cfg.Age(&files[i], layout)
+	for i := 0; i < len(offers) && err == nil; i++ {
+		offers[i]()
 	}
 	errno, err := duty.Verdict(cmp.Or(err, closed))
 	return &metapb.TransitionReply{Errno: errno}, err
 }
 
-// noteStored tells listed objects the layout of their first bytes. With whole, one with several layouts gets none, so that a
-// sweep finishes an interrupted move.
-func (l *Leader) noteStored(ctx context.Context, list []*metapb.ListedKey, whole bool) error {
+// mayMove returns the file of a listed object, unless that has changed since, or has to stay.
+func mayMove(k *keys.Bucket, x *metapb.ListedKey, to dfs.Layout) (*dfs.Attr, error) {
+	o, err := k.Find(x.Key[:min(len(x.Key), object.KeyMax)], object.VersionID(x.Version), 0)
+	a := o.Attr
+	asListed := uint64(a.Ino) == x.Ino && a.Written == x.Written && a.Change == x.Change && o.Old == x.Old
+	if err != nil || !asListed || !a.IsFile() || a.Nlink > 1 || !k.MayAge(x.Key, &a, to) {
+		return nil, err
+	}
+	return &a, nil
+}
+
+// noteStored tells listed objects their layouts. For a sweep, one with several layouts gets none, so that an interrupted move goes on.
+func (l *Leader) noteStored(ctx context.Context, list []*metapb.ListedKey, sweeps bool) error {
 	return l.readLong(ctx, func(v meta.View) (err error) {
 		for i := 0; i < len(list) && err == nil; i++ {
-			if k := list[i]; k.Size > 0 {
-				k.Stored, err = storedAs(v, dfs.Ino(k.Ino), whole)
+			if k, mixed := list[i], false; k.Size > 0 {
+				if k.Stored, mixed, err = storedAs(v, dfs.Ino(k.Ino), sweeps); mixed && sweeps {
+					k.Stored = 0
+				}
 			}
 		}
 		return err
 	})
 }
 
-func storedAs(v meta.View, file dfs.Ino, whole bool) (layout uint32, _ error) {
-	err := v.EachExtentOf(file, func(e dfs.Extent) error {
-		own := uint32(e.Chunk.Layout())
-		if layout = cmp.Or(layout, own); layout != own {
-			layout = 0
-		} else if whole {
-			return nil
+// shownRows bounds the rows of extents from which a read tells the class of an object. A row of a stream has up to a chunk.
+const shownRows = 64
+
+// storedAs returns the layout of a file's bytes. Of several, it prefers one that they have moved to.
+func storedAs(v meta.View, file dfs.Ino, whole bool) (_ uint32, mixed bool, _ error) {
+	in, err := v.InodeRow(file)
+	if in == nil {
+		return 0, false, meta.FailureOf(err)
+	}
+	layout, rows := dfs.Layout(0), 0
+	err = v.Rows.Scan(row.Key1(row.KindExtent, in.BodyOf()), row.After(row.KindExtent, in.BodyOf()), func(k, b []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), b)
+		if mixed = layout != 0 && layout != e.Chunk.Layout(); layout == 0 || layout == in.Layout {
+			layout = e.Chunk.Layout()
 		}
-		return dfs.EEXIST // ends the scan
+		rows++
+		return !mixed && (whole || rows < shownRows), err
 	})
-	return layout, meta.FailureOf(err)
+	return uint32(layout), mixed, err
 }

@@ -58,6 +58,7 @@ type offer struct {
 	ino     dfs.Ino
 	written uint64
 	layout  dfs.Layout
+	due     func(meta.View) bool // by a lifecycle rule; nil: a walk has found it
 }
 
 // AgingReport is what the last walk has found.
@@ -77,11 +78,11 @@ func (a *Aging) note(fn func()) {
 	fn()
 }
 
-// Offer has the bytes of a file moved soon, unless it is written before. It drops the file if too many wait.
-func (a *Aging) Offer(file *dfs.Attr, to dfs.Layout) {
+// Offer has the bytes of a file moved soon, unless it is written before, or is no longer due then. It drops the file if too many wait.
+func (a *Aging) Offer(file *dfs.Attr, to dfs.Layout, due func(meta.View) bool) {
 	a.note(func() {
 		if len(a.offers) < offersMax {
-			a.offers[file.Ino] = offer{file.Ino, file.Written, to}
+			a.offers[file.Ino] = offer{file.Ino, file.Written, to, due}
 		}
 	})
 	a.kick.Wake()

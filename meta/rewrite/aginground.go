@@ -22,6 +22,7 @@ import (
 const (
 	errandBytes   = 256 << 20
 	errandExtents = 16 << 10
+	errandSeconds = 4 // at the rate. Its files move even if they stop being due meanwhile
 )
 
 // FreePart is the part of a class's space that aging leaves free. So it never causes a shortage, which would cost snapshots.
@@ -69,7 +70,8 @@ func (r *round) run(ctx context.Context, rules []aging.Rule, walks bool) error {
 // walkAll applies the rules. A file with several names moves when it has been due for the same layout under each.
 func (r *round) walkAll(ctx context.Context, rules []aging.Rule) error {
 	type sighting struct {
-		offer
+		ino    uint64
+		layout dfs.Layout
 		change uint64 // a rename raises it, so no name counts twice
 	}
 	names, due, linked := map[sighting]uint32{}, map[dfs.Ino]dfs.Use{}, uint64(0)
@@ -78,12 +80,12 @@ func (r *round) walkAll(ctx context.Context, rules []aging.Rule) error {
 		use, took, err := r.walk(ctx, rule, func(files []*metapb.DueRowsReply_File) error {
 			var list []offer
 			for _, f := range files {
-				s := sighting{offer{dfs.Ino(f.Ino), f.Written, rule.Layout}, f.Change}
+				s := sighting{f.Ino, rule.Layout, f.Change}
 				if names[s]++; names[s] == 1 {
 					linked += f.Bytes
 				}
 				if names[s] >= f.Links {
-					list, linked = append(list, s.offer), linked-min(linked, f.Bytes)
+					list, linked = append(list, offer{ino: dfs.Ino(f.Ino), written: f.Written, layout: rule.Layout}), linked-min(linked, f.Bytes)
 				}
 				if names[s] >= f.Links || len(names) > offersMax {
 					delete(names, s)
@@ -113,21 +115,21 @@ func (r *round) move(ctx context.Context, list []offer) error {
 		clear(r.offers)
 	})
 	slices.SortStableFunc(list[walked:], func(a, b offer) int { return int(a.layout) - int(b.layout) })
-	for i, o := range list {
+	for _, o := range list {
 		if len(r.steps) == 0 {
 			r.yield(ctx)
 		}
 		if r.refused[o.layout] {
 			continue
 		}
-		moves := func(v meta.View, in *row.Inode) bool { return r.stillDue(v, in, o, i < walked) }
+		moves := func(v meta.View, in *row.Inode) bool { return r.stillDue(v, in, o) }
 		err := eachStep(r.jobs.group.Node().LocalRead, o.ino, moves, func(v meta.View, file *dfs.Attr, e dfs.Extent) (bool, error) {
 			if e.Chunk.Layout() == o.layout {
 				return false, nil
 			}
 			c, _, err := v.Chunk(e.Chunk)
 			if c.Shared {
-				err = r.sharers.add(v, dueSharer{o, file.Area, time.Now(), i < walked}, e.Chunk)
+				err = r.sharers.add(v, dueSharer{o, file.Area, time.Now()}, e.Chunk)
 			}
 			return !c.Shared, err
 		}, func(file *dfs.Attr, extents []dfs.Extent) error { return r.add(ctx, o, file.Area, extents) })
@@ -144,12 +146,12 @@ func (r *round) move(ctx context.Context, list []offer) error {
 
 // stillDue reports whether a file is unwritten since its offer, and after a walk, whether all its names still lie below a rule with
 // the layout. Its turn may come hours later, when it has been moved, or its folder has a safer policy. After a failure its bytes stay.
-func (r *round) stillDue(v meta.View, in *row.Inode, o offer, walked bool) bool {
+func (r *round) stillDue(v meta.View, in *row.Inode, o offer) bool {
 	switch {
 	case in == nil || in.Written != o.written:
 		return false
-	case !walked:
-		return true
+	case o.due != nil:
+		return o.due(v)
 	case in.IsOldVersion():
 		scope, err := scopeOfVersion(v, r.ruled, in)
 		return err == nil && scope.Layout == o.layout
@@ -172,7 +174,7 @@ func (r *round) add(ctx context.Context, o offer, area dfs.Ino, extents []dfs.Ex
 	}
 	r.steps = append(r.steps, &metapb.MoveBytesRequest_Step{Ino: uint64(o.ino), Area: uint64(area), Layout: uint32(layout), Extents: rpc.ExtentsToProto(extents)})
 	total, _ := r.cfg.Space(layout.Class())
-	most := min(errandBytes, total/(4*FreePart)/uint64(layout.Width()))
+	most := min(errandBytes, errandSeconds*uint64(r.ager.rate()), total/(4*FreePart)/uint64(layout.Width()))
 	if r.bytes, r.extents = r.bytes+bytesOf(extents), r.extents+len(extents); r.bytes < most && r.extents < errandExtents {
 		return ctx.Err()
 	}

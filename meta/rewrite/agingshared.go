@@ -27,9 +27,8 @@ type sharers struct {
 
 type dueSharer struct {
 	offer
-	area   dfs.Ino
-	seen   time.Time
-	walked bool // else a gateway has offered it
+	area dfs.Ino
+	seen time.Time
 }
 
 func (s *sharers) add(v meta.View, f dueSharer, chunk dfs.ChunkID) error {
@@ -43,7 +42,7 @@ func (s *sharers) add(v meta.View, f dueSharer, chunk dfs.ChunkID) error {
 
 // beginWalk forgets the files that may not be due any more.
 func (s *sharers) beginWalk() {
-	maps.DeleteFunc(s.files, func(_ dfs.Ino, f dueSharer) bool { return f.walked || time.Since(f.seen) > walkEvery })
+	maps.DeleteFunc(s.files, func(_ dfs.Ino, f dueSharer) bool { return f.due == nil || time.Since(f.seen) > walkEvery })
 }
 
 // layoutFor returns the layout that all files of a piece are due for, or 0. some says that one of them is due.
@@ -74,7 +73,7 @@ func (r *round) moveShared(ctx context.Context) error {
 		err := r.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			maps.DeleteFunc(s.files, func(_ dfs.Ino, f dueSharer) bool {
 				in, _ := v.InodeRow(f.ino) // after a failure its bytes stay
-				return !r.stillDue(v, in, f.offer, f.walked)
+				return !r.stillDue(v, in, f.offer)
 			})
 			rows, done, err = repair.UsersOf(ctx, v.EachExtentRow, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
 			return err

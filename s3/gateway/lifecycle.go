@@ -107,7 +107,7 @@ func (r *request) tellExpiry(o *objects.Object, tags map[string]string) {
 	}
 }
 
-// mayExpire refuses rules that would delete more than the caller's policies allow it to.
+// mayExpire refuses rules that would delete more than the caller's policies allow it to. A transition counts too: it may take redundancy.
 func (r *request) mayExpire(c *lifecycle.Config) error {
 	gid, lacks := r.bucket.lackedGroup()
 	const abort = "s3:AbortMultipartUpload"
@@ -117,12 +117,13 @@ func (r *request) mayExpire(c *lifecycle.Config) error {
 			w := wish{action: "s3:DeleteObject", key: rule.KeyPrefix() + strings.Repeat("\x00", object.KeyMax), version: version.String(), anyVersion: version != 0} // only a star matches this key
 			return r.keyAllows(r.bucket, &w) && (r.bucket.member || r.may(r.bucket, w) == nil)
 		}
-		if lacks && (rule.Expiration != nil || rule.NoncurrentVersionExpiration != nil) {
-			return denied(fmt.Sprintf("Rules delete with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
+		current, old := rule.Expiration != nil || len(rule.Transition) > 0, rule.NoncurrentVersionExpiration != nil || len(rule.NoncurrentVersionTransition) > 0
+		if lacks && (current || old) {
+			return denied(fmt.Sprintf("Rules act with the groups of the bucket's owner, and this key lacks the group %d. Use a key that has it.", gid))
 		}
-		if rule.Expiration != nil && !may(0) || rule.NoncurrentVersionExpiration != nil && !may(object.NullVersion+1) ||
+		if current && !may(0) || old && !may(object.NullVersion+1) ||
 			rule.AbortIncompleteMultipartUpload != nil && !mayAbort {
-			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that does.", rule.KeyPrefix()))
+			return denied(fmt.Sprintf("This key may not delete everything with the prefix %q, so it cannot set a rule that deletes or moves it.", rule.KeyPrefix()))
 		}
 	}
 	return nil

@@ -66,7 +66,7 @@ func (g *Gateway) sweepAll() (errs []error) {
 				note(fmt.Sprintf("rule %q", s.rule.ID), cmp.Or(err, s.refused))
 			}
 		}
-		note("transitions", base.transitions(c))
+		note("transitions", base.transitions(c, all))
 	}
 	return errs
 }

@@ -55,7 +55,7 @@ func (r *request) checkClasses(c *lifecycle.Config) error {
 }
 
 // transitions applies the transitions of all rules together, so that two of them never move an object to and fro.
-func (s *sweep) transitions(c *lifecycle.Config) error {
+func (s *sweep) transitions(c *lifecycle.Config, all []*metapb.Bucket) error {
 	q, due := objects.Query{Ages: true, Stored: true}, map[*lifecycle.Transition]int64{}
 	for i := range c.Rules {
 		rule := &c.Rules[i]
@@ -78,6 +78,7 @@ func (s *sweep) transitions(c *lifecycle.Config) error {
 	if len(due) == 0 {
 		return nil
 	}
+	ceded := s.ceded(all)
 	rank := 0 // of the last file among its old versions. Markers do not count, as for an expiry
 	err := s.whole(s.entry).Pages(s.ctx, q, func(keys []*metapb.ListedKey) error {
 		layouts, moves := object.StorageClassesOf(s.cfg.Client.ClusterMap()), map[string][]*metapb.ListedKey{}
@@ -86,6 +87,9 @@ func (s *sweep) transitions(c *lifecycle.Config) error {
 				rank = 0
 			} else if k.Ino != 0 {
 				rank++
+			}
+			if slices.ContainsFunc(ceded, func(prefix string) bool { return strings.HasPrefix(k.Key, prefix) }) {
+				continue
 			}
 			if class := s.classFor(c, due, k, rank); class != "" && layouts[class] != dfs.Layout(k.Stored) {
 				moves[class] = append(moves[class], k)
@@ -106,6 +110,24 @@ func (s *sweep) transitions(c *lifecycle.Config) error {
 		return nil
 	})
 	return cmp.Or(err, s.refused)
+}
+
+// ceded returns the prefixes for which another bucket has transitions. Two buckets would move an object to and fro, so the
+// inner one decides, and on one folder the first by name.
+func (s *sweep) ceded(all []*metapb.Bucket) (prefixes []string) {
+	for _, other := range all {
+		below, inside := object.Below(string(s.entry.Path), string(other.Path))
+		below = strings.TrimLeft(below+"/", "/")
+		if !inside || below == "" && other.Name >= s.entry.Name || s.lifecycleOf(other) == nil {
+			continue
+		}
+		for _, rule := range s.lifecycleOf(other).Rules {
+			if rule.Enabled() && len(rule.Transition)+len(rule.NoncurrentVersionTransition) > 0 {
+				prefixes = append(prefixes, below+rule.KeyPrefix())
+			}
+		}
+	}
+	return prefixes
 }
 
 // noteClosed names the first object that the bucket's owner cannot read.

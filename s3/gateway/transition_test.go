@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 func TestTransitionsMoveObjectsToThePolicyOfTheirClass(t *testing.T) {
@@ -104,4 +107,72 @@ func (s *site) convertAll(t *testing.T) {
 			return err
 		})
 	})
+}
+
+const atOnce = "<Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>"
+
+// newSiteWithClasses has the storage classes STANDARD_IA and GLACIER_IR.
+func newSiteWithClasses(t *testing.T) *site {
+	s := newSite(t, Config{})
+	for name, policy := range map[string]string{"STANDARD_IA": "copies=1", "GLACIER_IR": "copies=2"} {
+		must(t, s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errOf(adminpb.NewClassesClient(conn).SetStorageClass(ctx, &adminpb.StorageClass{Name: name, Policy: policy}))
+		}))
+	}
+	return s
+}
+
+func (s *site) awaitMove(key string) {
+	s.cluster.Eventually("the move of "+key, func() error {
+		if h, err := s.root.Do(io.Discard, http.MethodHead, key, nil); !strings.Contains(h.Get("X-Amz-Storage-Class"), "_I") {
+			return fmt.Errorf("%v, %v", h, err)
+		}
+		return nil
+	})
+}
+
+func TestWaitingTransitionEndsWhenItsObjectIsNoLongerDue(t *testing.T) {
+	t.Parallel()
+	s, data := newSiteWithClasses(t), make([]byte, 128<<10)
+	rate := func(value string) error {
+		return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errOf(adminpb.NewAdminClient(conn).SetConfig(ctx, &adminpb.SetConfigRequest{Name: "aging-rate", Value: value}))
+		})
+	}
+	byTag := "<Filter><Tag><Key>t</Key><Value>1</Value></Tag></Filter>" + atOnce
+	old := "<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><StorageClass>STANDARD_IA</StorageClass></NoncurrentVersionTransition>"
+	must(t, rate("0"), s.root.Put("box?versioning", versioningOf("Enabled")), s.root.Put("box?lifecycle", rulesOf(byTag, old)))
+	must(t, s.root.Put("abc", nil), s.root.Put("abc?lifecycle", rulesOf(atOnce)), s.root.Put("abc/k", data), s.root.Put("box/revived", data))
+	must(t, s.root.Put("box/untagged", data, "X-Amz-Tagging", "t=1"), s.root.Put("box/z", data, "X-Amz-Tagging", "t=1"))
+	marker := versionFrom(t, s.root, http.MethodDelete, "box/revived", "")
+	must(t, s.sweepLater())
+	must(t, remove(s.root, "box/untagged?tagging"), remove(s.root, "box/revived?versionId="+marker), s.root.Put("abc?lifecycle", rulesOf(byTag)), rate(""))
+	s.awaitMove("box/z")
+	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD STANDARD_IA")
+	shows(t, s.root, "abc", "StorageClass", "STANDARD")
+}
+
+func TestInnerBucketDecidesAboutTransitions(t *testing.T) {
+	t.Parallel()
+	s, data := newSiteWithClasses(t), make([]byte, 128<<10)
+	inner := s.key(&metapb.AccessKey{Id: "inner"}, 0, "box")
+	must(t, inner.Put("sub", nil), inner.Put("sub/k", data), inner.Put("sub?lifecycle", rulesOf(strings.Replace(atOnce, "STANDARD_IA", "GLACIER_IR", 1))), s.sweepLater())
+	s.awaitMove("sub/k")
+	must(t, s.root.Put("box/z", data), s.root.Put("box?lifecycle", rulesOf(atOnce)), s.sweepLater())
+	s.awaitMove("box/z")
+	shows(t, inner, "sub", "StorageClass", "GLACIER_IR")
+}
+
+func TestEditedObjectShowsItsClassAndComesBackWhole(t *testing.T) {
+	t.Parallel()
+	s := newSiteWithClasses(t)
+	must(t, s.root.Put("box/k", make([]byte, 128<<10)), s.root.Put("box?lifecycle", rulesOf(atOnce)), s.sweepLater())
+	s.awaitMove("box/k")
+	must(t, s.root.Put("box?lifecycle", rulesOf("<Prefix>other</Prefix>"+atOnce)))
+	f, err := s.tree.OpenFile("box/k", os.O_WRONLY, 0)
+	must(t, err)
+	must(t, errOf(f.Write([]byte("x"))), f.Close())
+	shows(t, s.root, "box", "StorageClass", "STANDARD_IA")
+	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k", "X-Amz-Storage-Class", "STANDARD", "X-Amz-Metadata-Directive", "REPLACE"))
+	shows(t, s.root, "box", "StorageClass", "STANDARD")
 }

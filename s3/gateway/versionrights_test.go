@@ -80,6 +80,7 @@ func TestRulesDeleteNoMoreThanTheirKey(t *testing.T) {
 	s := newSite(t, Config{})
 	c := s.key(&metapb.AccessKey{Id: "some", Policy: []byte(`{"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": ["arn:aws:s3:::box", "arn:aws:s3:::box/own/*"]}]}`)}, 0, ".")
 	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
+	refused(t, c.Put("box?lifecycle", rulesOf(atOnce)), "AccessDenied")
 	must(t, c.Put("box?lifecycle", rulesOf("<Prefix>own/</Prefix>"+afterOneDay)))
 	c = s.key(&metapb.AccessKey{Id: "most", Policy: []byte(`{"Statement": {"Effect": "Allow", "Action": "s3:*", "NotResource": "arn:aws:s3:::box/kept/*"}}`)}, 0, ".")
 	refused(t, c.Put("box?lifecycle", rulesOf(afterOneDay)), "AccessDenied")
