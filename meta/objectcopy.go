@@ -19,7 +19,7 @@ var markXattrs = [...]string{object.DigestXattr, object.LongXattr, object.Replac
 var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums", grantsXattr}
 
 // grantsXattr is the ACL of an object. Any edit removes it, so that no later digest can make other data public.
-const grantsXattr = object.XattrPrefix + "acl"
+const grantsXattr = object.GrantsXattr
 
 // editedXattr voids the digest of a file that was overwritten in place. rsync --inplace does not send a digest that the file
 // had before, so that has to stay. It does remove this attribute, unless its source is edited too.

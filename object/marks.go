@@ -60,3 +60,6 @@ func ShowsSkip(value string, a *dfs.Attr, has Digest) bool {
 	return a.IsFile() && has.ETag != "" && strings.HasPrefix(value, QuickStamp(a)+".") && len(fields) > 2 &&
 		fields[2] != has.ETag && strings.Contains(fields[2], "-") == strings.Contains(has.ETag, "-")
 }
+
+// GrantsXattr has the ACL that S3 has given an object.
+const GrantsXattr = XattrPrefix + "acl"

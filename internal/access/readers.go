@@ -35,6 +35,23 @@ func (g Gate) AdmitsAll(want uint32) bool {
 	return g.Mode&(g.Mode>>3)&want == want && !slices.ContainsFunc(list, func(e Entry) bool { return uint32(e.Perm)&want != want })
 }
 
+// NewFileReader names somebody who can read a file with the permissions now, and not with those of then; empty if there is nobody.
+func NewFileReader(then, now Gate) string {
+	return newFromTop([]Gate{then.asFolder()}, []Gate{now.asFolder()}, now.asFolder())
+}
+
+// asFolder returns a gate that those can pass who may read a file.
+func (g Gate) asFolder() Gate {
+	g.Mode = dfs.TypeDir | g.Mode&0o666 | g.Mode&0o444>>2
+	if list, _ := ParseACL(g.ACL); list != nil { // no invalid one is stored
+		for i, e := range list {
+			list[i].Perm = e.Perm&^Exec | e.Perm&Read>>2
+		}
+		g.ACL = list.Encode()
+	}
+	return g
+}
+
 // stranger is a user or group that no inode and no ACL can name.
 const stranger = 1<<32 - 1
 

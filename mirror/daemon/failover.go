@@ -168,18 +168,18 @@ func (w *worker) unreadable(ctx context.Context) string {
 	return ""
 }
 
-// reopens says which folder a rollback from one own snapshot to another would open; empty if none.
+// reopens says what a rollback from one own snapshot to another would open; empty if none.
 func (w *worker) reopens(ctx context.Context, earlier, later uint64) (string, error) {
 	base, err := w.home.topIn(ctx, w.copy.Folder, earlier)
 	d, deltaErr := w.home.delta(ctx, w.copy.Folder, earlier, later, nil)
 	if err = cmp.Or(err, deltaErr); err != nil {
 		return "", err
 	}
-	name, err := d.Closed(ctx, w.fs, base)
+	name, err := d.Closed(ctx, w.fs, base, w.state.Rejoining)
 	if name == "" {
 		return "", err
 	}
-	return fmt.Sprintf("folders such as %.100q get back readers whom they had lost, also for their later snapshots and their trash", name), err
+	return fmt.Sprintf("names such as %.100q get back readers whom they had lost, and folders also for their later snapshots and their trash", name), err
 }
 
 // mayUndo asks before a rejoin gives a path back to an earlier tenant, or a folder to earlier readers.
@@ -193,6 +193,15 @@ func (w *worker) mayUndo(ctx context.Context, r *round, earlier, later uint64) e
 	return r.ask(mirrorpb.State_TENANTS, "%s: close them at the source too if they are private, and run 'dfs mirror accept'", opens)
 }
 
+// spareGuests asks before a rejoin fills a folder within a bucket that admits guests. The folder's own buckets have ended.
+func (w *worker) spareGuests(ctx context.Context, r *round) error {
+	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Look: true})
+	if !own.GetPublished() {
+		return err
+	}
+	return r.ask(mirrorpb.State_TENANTS, "%s: change that policy, or run 'dfs mirror accept'", published)
+}
+
 // rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has
 // the snapshot that the mirror copied last, that is their common state, and the first round goes back there.
 func (w *worker) rejoin(ctx context.Context, r *round) error {
@@ -203,9 +212,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	}
 	followed := theirs.GetOrigin().GetCluster() == own.Origin.Cluster && theirs.GetOrigin().GetFolder() == c.Folder
 	lacks := followed && !bytes.Equal(theirs.Excluded, hashOfPatterns(nil))
-	if !followed {
+	if !followed && r.asked != mirrorpb.State_TENANTS {
 		err = r.ask(mirrorpb.State_ORIGIN, "the source is no promoted mirror of this folder, which is read-only now: 'dfs mirror remove' undoes that, and 'dfs mirror accept' replaces its files all the same")
-	} else if lacks && r.asked != mirrorpb.State_TENANTS { // which is asked only after this one was answered
+	} else if lacks && r.asked != mirrorpb.State_TENANTS { // which is asked only after these were answered
 		err = r.ask(mirrorpb.State_REJOIN, "the mirror has never got the files that it excluded, and they would leave this folder: copy them elsewhere if you need them, and run 'dfs mirror accept'")
 	}
 	if err != nil {
@@ -227,6 +236,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), dfs.Ino(r.Origin.Folder), own.Settings); err != nil {
 		return err
 	}
+	risk := w.spareGuests(ctx, r) // one accept answers all that a question names
 	if undone := theirs.GetUndone(); followed && undone != nil && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Undone = &mirrorpb.Pair{Source: undone.Own, Own: undone.Source}
 	}
@@ -238,15 +248,16 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 			return err
 		}
 		if !unsent.Empty() {
-			if err := w.mayUndo(ctx, r, s.Snapshot, kept.Number); err != nil {
-				return err
-			}
+			risk = errors.Join(risk, w.mayUndo(ctx, r, s.Snapshot, kept.Number))
 		}
 		if same := bytes.Equal(s.Excluded, w.excluded()) && !theirs.Doubted; same && unsent.Empty() {
 			s.Note = "the mirror had got all changes; the snapshot " + name + " stays until you remove it"
 		} else if same {
 			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
 		}
+	}
+	if risk != nil {
+		return risk
 	}
 	if lacks || len(c.Plan.Exclude) > 0 {
 		s.Note = "only the snapshot " + name + " keeps the excluded files; apart from those, " + s.Note

@@ -34,6 +34,8 @@ func (w *worker) existsAtHome(ctx context.Context, number uint64) (bool, error) 
 	return slices.Contains(reply.GetKept(), number), err
 }
 
+const published = "this folder overlaps a bucket whose policy admits guests as its owner, so they could read private files too"
+
 // checkTarget keeps a round from removing or opening files unasked.
 func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	s := w.state
@@ -48,7 +50,7 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	case first && top.Size > 0: // a mount has written back after the leader found the folder empty
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
 	case own.Published:
-		err = r.ask(mirrorpb.State_OPEN, "this folder overlaps a bucket whose policy admits guests as its owner, so they could read private files too: choose another folder, or run 'dfs mirror accept'")
+		err = r.ask(mirrorpb.State_OPEN, "%s: choose another folder, or run 'dfs mirror accept'", published)
 		s.MayOpen = hidden && err == nil
 	case own.PrivateAbove || !hidden && !own.Closed:
 	default:

@@ -383,11 +383,7 @@ func TestNoSourceEntersABucketWithGuestsUnasked(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		source, target := newSites(t)
 		ctx := t.Context()
-		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			public := `{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}}`
-			b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte("/top"), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
-			return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Copied: true})).Errno).Err()
-		}))
+		target.publish("/top")
 		job := transfer.Job{Source: []byte(t.TempDir()), Manifest: []byte(t.TempDir()), Confirmed: true}
 		for _, to := range []string{"/", "/top/new"} {
 			job.Path = []byte(to)
@@ -408,4 +404,52 @@ func TestNoSourceEntersABucketWithGuestsUnasked(t *testing.T) {
 		target.order(id, mirrorpb.ControlRequest_ACCEPT)
 		target.has(target.now(id).Snapshot, source.tree(0))
 	})
+}
+
+func (s *testSite) publish(at string) {
+	check(s.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		public := `{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"}}`
+		b := &metapb.Bucket{Name: "box", Nonce: 1, Path: []byte(at), Owner: &metapb.Actor{Cred: &metapb.Cred{}}, Settings: map[string][]byte{"policy": []byte(public)}}
+		return dfs.Errno(must(metapb.NewObjectsClient(conn).PutBucket(ctx, &metapb.PutBucketRequest{Bucket: b, Copied: true})).Errno).Err()
+	}))
+}
+
+func TestGuestsGetNoOtherFilesByAFailover(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: target.now(id).Snapshot}
+		source.write("small", 1)
+		target.now(id)
+		target.publish("/")
+		if _, err := call(t.Context(), target.site, mirrorpb.MirrorsClient.Control, req); !strings.Contains(fmt.Sprint(err), "admits guests") {
+			t.Errorf("the promotion of an earlier round: %v", err)
+		}
+		target.promote(id)
+		source.publish("/")
+		back := source.follow(target, true, 0)
+		source.fails(back, "admits guests")
+		source.order(back, mirrorpb.ControlRequest_ACCEPT)
+		source.has(source.now(back).Snapshot, target.tree(0))
+	})
+}
+
+func TestRejoinAsksBeforeItOpensAFile(t *testing.T) {
+	for _, closes := range []func(s *testSite, top, file dfs.Ino) error{
+		func(s *testSite, _, _ dfs.Ino) error { s.chmod("/top/small", 0o600); return nil },
+		func(s *testSite, _, file dfs.Ino) error {
+			return s.fs.RemoveXattr(s.Context(), root, file, object.GrantsXattr)
+		},
+		func(s *testSite, top, _ dfs.Ino) error {
+			return s.fs.Rename(s.Context(), root, top, "small", must(s.fs.Mkdir(s.Context(), root, top, "private", 0o700)).Ino, "small", 0)
+		},
+	} {
+		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+			file := must(source.fs.Stat(t.Context(), "/top/small")).Ino
+			source.chmod("/top/small", 0o644)
+			check(source.fs.SetXattr(t.Context(), root, file, object.GrantsXattr, []byte("{}"), 0))
+			target.now(id)
+			check(closes(source, dfs.Ino(source.top), file))
+			target.promote(id)
+			source.fails(source.follow(target, true, 0), `"small" get back readers`)
+		})
+	}
 }

@@ -79,6 +79,7 @@ type job struct {
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
 	mixed         bool        // a name that the source lacks has stayed
 	private       bool        // a folder above the source keeps some users out, and none at or above the target does
+	whyPrivate    string      // continues "because"
 	keeper        uint32      // who owns the target then
 	unsure        atomic.Bool // a file was not copied, and the target may have its last good copy under any name
 
@@ -108,7 +109,7 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 }
 
 func newJob(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(transfer.Event)) (*job, error) {
-	j := &job{Job: spec, fs: fs, listener: tell, seed: maphash.MakeSeed()}
+	j := &job{Job: spec, fs: fs, listener: tell, seed: maphash.MakeSeed(), whyPrivate: "a folder above the original keeps some users out"}
 	if _, err := folder.ClusterMap(ctx, fs); err != nil { // it names the cluster for the manifest
 		return nil, err
 	}

@@ -10,7 +10,6 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/internal/cli"
-	"dfs/mirror/folder"
 )
 
 // The folders of a backup may still exist in the cluster, at their old places or elsewhere.
@@ -69,29 +68,4 @@ func (b *backup) targetIsAbove(ctx context.Context, top *entry) (bool, error) {
 		}
 	}
 	return false, err
-}
-
-// readerOfMoved names somebody who would get the copy of a folder, and cannot enter its original at its new place.
-func (b *backup) readerOfMoved(ctx context.Context, e *entry) (string, error) {
-	today, err := b.pathToday(ctx, e.ID)
-	if len(today) == 0 {
-		return "", err
-	}
-	var copied, original []access.Gate
-	top := e
-	for ; top.in != nil; top = top.in {
-		copied = append(copied, folder.GateOf(&top.Inode))
-	}
-	above, err := b.pathToday(ctx, top.ID)
-	for i, a := range slices.Concat(today, above) {
-		g, failure := folder.GateAt(ctx, b.fs, &a)
-		if err = errors.Join(err, failure); i < len(today) {
-			original = append(original, g)
-		} else {
-			copied = append(copied, g)
-		}
-	}
-	slices.Reverse(original)
-	slices.Reverse(copied)
-	return access.NewReader(original, copied, access.Gate{Attr: dfs.Attr{Mode: dfs.TypeFile | 0o444}}), err
 }

@@ -28,7 +28,7 @@ import (
 // Grants is settings.Granted.
 type Grants func(top dfs.Ino, since time.Time) (settings.Grants, error)
 
-// refuseNewReaders looks at each folder of the backup that the target has already, before anything changes.
+// refuseNewReaders looks at each name of the backup that the target has already, before anything changes.
 func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 	granted, err := grants(b.top.Ino, b.snapshot.Time)
 	vacant := granted.Vacant()
@@ -45,18 +45,18 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 			}
 		}
 	}
-	return b.walk(ctx, func(e *entry) error {
-		if e.Kind != tree.Enter || e.err != nil {
+	err = b.walk(ctx, func(e *entry) error {
+		if e.Kind == tree.Leave || e.err != nil {
 			return nil
+		} else if e.Kind == tree.Put {
+			return b.refuseOpenFile(ctx, e, next)
 		} else if e.in == nil {
 			if err := b.takeTop(ctx, e, func(string, ...any) {}); err != nil {
 				return err
 			}
 		} else if slices.ContainsFunc(vacant, func(p []byte) bool { return path.Base(string(p)) == e.Name && string(p) == "/"+e.path() }) {
 			return cli.Refusedf("a newer S3 key or bucket is limited to the path %q, and would get the old files. %s", e.path(), next)
-		} else if err := b.findOld(ctx, e); err != nil {
-			return err
-		} else if err := b.refuseMoved(ctx, e, next); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
+		} else if err := b.findOld(ctx, e); err != nil || !e.old.IsDir() || folder.Unfinished(&e.old) {
 			return err
 		} else if !b.isOriginal(e, &e.old) && granted.Limited(&e.old) {
 			return cli.Refusedf("%q is another folder than in the backup, and its mounts, S3 keys or bucket would get the old files. %s", e.path(), next)
@@ -74,16 +74,24 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		}
 		return err
 	})
+	if err != nil || !b.inPlace {
+		return err
+	}
+	why, err := b.closedSince(ctx)
+	if why != "" {
+		return cli.Refusedf("%s, who would get the old files. %s", why, next)
+	}
+	return err
 }
 
-// refuseMoved keeps a restore in place from publishing a folder that was moved away and closed.
-func (b *backup) refuseMoved(ctx context.Context, e *entry, next string) error {
-	if !b.inPlace || b.isOriginal(e, &e.old) {
-		return nil
+// refuseOpenFile keeps a restore from undoing what has closed a file since.
+func (b *backup) refuseOpenFile(ctx context.Context, e *entry, next string) error {
+	if err := b.findOld(ctx, e); err != nil {
+		return err
 	}
-	who, err := b.readerOfMoved(ctx, e)
+	who, err := b.newReaderOf(ctx, &e.old, e)
 	if who != "" && err == nil {
-		return cli.Refusedf("%q has moved since, and keeps %s out today, who would get its old files. %s", e.path(), who, next)
+		return cli.Refusedf("the old permissions of %q would open it to %s. %s", e.path(), who, next)
 	}
 	return err
 }
@@ -240,7 +248,7 @@ func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
 // takeTop gives the first entry the rights that the target is to get, or refuses the target.
 func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)) error {
 	const next = "Nothing was changed: name a new folder, or add --allow-new-readers"
-	if err := j.checkGuests(ctx, top); err != nil {
+	if err := j.checkGuests(ctx); err != nil {
 		return err
 	}
 	if top.old = j.top; top.Mode == 0 { // a bucket has no permissions
@@ -254,7 +262,7 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 		}
 	}
 	if j.shutsOwnerOut && top.Mode&0o055 == 0 && !j.isOriginal(top, &j.top) {
-		note("the target belongs to root, because a folder above the original may keep its owner %d out", top.UID)
+		note("the target belongs to root, because the original may be closed to its owner %d", top.UID)
 		top.UID = 0
 	}
 	switch {
@@ -268,18 +276,18 @@ func (j *job) takeTop(ctx context.Context, top *entry, note func(string, ...any)
 	case !j.private || top.Mode&0o055 == 0:
 		j.keepClosed(top, note)
 	case !j.targetHasFiles():
-		note("the target becomes private, because a folder above the original keeps some users out")
+		note("the target becomes private, because %s", j.whyPrivate)
 		top.Mode, top.UID, top.Xattrs = top.Mode&^0o077, j.keeper, slices.DeleteFunc(top.Xattrs, tree.Xattr.IsACL)
 	default:
-		return cli.Refusedf("a folder above the original keeps some users out, and they may enter the target. %s", next)
+		return cli.Refusedf("%s, and they may enter the target. %s", j.whyPrivate, next)
 	}
 	return nil
 }
 
 // checkGuests keeps files out of a bucket that admits guests, whom no mode stops. Any file of the source may be private.
-// A restore may fill the original, or its own copy, whose buckets come from the backup.
-func (j *job) checkGuests(ctx context.Context, top *entry) error {
-	if kin := j.kinship(top, &j.top); j.NewReaders || len(j.Password) > 0 && (kin == same || kin == nameless) {
+// That holds for a restore in place too: a file may have left the bucket just before that was opened.
+func (j *job) checkGuests(ctx context.Context) error {
+	if j.NewReaders {
 		return nil
 	}
 	published, err := j.leaderSays(ctx, j.top.Ino, &mirrorpb.DeltaRequest{Published: true})

@@ -89,13 +89,14 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 // backup is a snapshot in a repository. Its reader reads ahead by itself.
 type backup struct {
 	*job
-	repo      *restic.Repo
-	snapshot  restic.Snapshot
-	settings  []byte
-	inPlace   bool     // the target is the original
-	lacks     [][]byte // see settings.Lacks
-	lastNames []string // of the paths that it lacks or has excluded
-	saved     []uint64 // for leftOut: its inode numbers, in order
+	repo       *restic.Repo
+	snapshot   restic.Snapshot
+	settings   []byte
+	aboveToday []access.Gate // the folders above the original, from the top down
+	inPlace    bool          // the target is the original
+	lacks      [][]byte      // see settings.Lacks
+	lastNames  []string      // of the paths that it lacks or has excluded
+	saved      []uint64      // for leftOut: its inode numbers, in order
 
 	keyFile string // by which spares knows the repository
 	asked   string // the folder in which it has last looked
@@ -161,13 +162,9 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.refuseWrongDepth(ctx, top); err != nil {
 		return err
 	}
-	var closedBy []uint32
-	for _, g := range b.above {
-		if !g.AdmitsAll(access.Exec) {
-			closedBy = append(closedBy, g.UID)
-		}
+	if err := b.lookAtOriginal(ctx, top); err != nil {
+		return err
 	}
-	b.lookAbove(ctx, top.UID, closedBy)
 	if b.lacks = exclude.FromTags(exclude.Tags(settings.Lacks(b.settings)), string(b.Only)); len(b.lacks) > 0 {
 		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}
@@ -222,6 +219,7 @@ func (b *backup) findExcluded(ctx context.Context, top *entry, given [][]byte, t
 }
 
 // leftOut reports whether a path of the original leads to an inode that existed at the time of the backup, and is not in it.
+// Across a boundary mv makes a new inode, and keeps only the mtime.
 func (b *backup) leftOut(ctx context.Context, at string) bool {
 	if b.saved == nil {
 		return false
@@ -237,7 +235,7 @@ func (b *backup) leftOut(ctx context.Context, at string) bool {
 	if err != nil {
 		b.lose(at, fmt.Errorf("not removed: %w", err))
 	}
-	return err != nil || !a.Btime.Time().After(b.snapshot.Time)
+	return err != nil || !a.Btime.Time().After(b.snapshot.Time) || !a.Mtime.Time().After(b.snapshot.Time)
 }
 
 func describe(s restic.Snapshot) string {
@@ -329,12 +327,24 @@ func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 		if e.Kind != tree.Leave && e.err == nil {
 			e.err = b.findOld(ctx, e)
 		}
-		if b.inPlace && e.old.IsFile() && e.Type() == dfs.TypeFile && e.Mode&^e.old.Mode&0o066 != 0 {
-			b.note("warning: %q gets its old mode %o, which is more open than %o", e.path(), e.Mode&0o777, e.old.Mode&0o777)
+		if b.inPlace && e.old.IsFile() && e.Type() == dfs.TypeFile {
+			b.warnOf(ctx, e)
 		}
 		defer e.release()
 		return take(e)
 	})
+}
+
+// warnOf warns of what a restore in place does to a file beside its bytes.
+func (b *backup) warnOf(ctx context.Context, e *entry) {
+	if who, _ := b.newReaderOf(ctx, &e.old, e); who != "" { // after a failure, the copy fails too
+		b.note("warning: %q gets its old permissions, which admit %s", e.path(), who)
+	} else if e.Mode&^e.old.Mode&0o066 != 0 {
+		b.note("warning: %q gets its old mode %o, which is more open than %o", e.path(), e.Mode&0o777, e.old.Mode&0o777)
+	}
+	if len(b.Only) > 0 && e.old.Nlink > 1 && e.old.Mtime != e.Mtime {
+		b.note("warning: %q has hard links, and those outside of the restored folder keep today's bytes", e.path())
+	}
 }
 
 func (b *backup) count(ctx context.Context, add func(int64)) error {

@@ -2,7 +2,6 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,22 +141,6 @@ func (d *Delta) Stayed(ctx context.Context) (func(folder uint64, name string) bo
 		return nil, nil
 	}
 	return func(folder uint64, name string) bool { return !arrived[maphash.Comparable(seed, entry{folder, name})] }, err
-}
-
-// Closed returns the name of a folder that has lost readers since the first snapshot, by new permissions or a move; empty if
-// there is none. base is the top in that snapshot.
-func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name string, _ error) {
-	err := d.each(ctx, func(c *mirrorpb.Change) error {
-		if name != "" || c.Kind != mirrorpb.Change_ENTER || c.Origin == mirrorpb.Change_NEW || c.OnlyLeads() {
-			return nil
-		}
-		a, err := fs.GetAttr(ctx, dfs.Ino(c.Ino).In(base.Slot()))
-		if a.Flags&dfs.FlagGuarded != 0 {
-			name = cmp.Or(string(c.Name), ".")
-		}
-		return err
-	})
-	return name, err
 }
 
 // Options says how to read.

@@ -36,6 +36,24 @@ func TestBackupRestoredInPlaceGetsNoNewReader(t *testing.T) {
 		test ! -e out/e/f; dfs backup restore $V/r out -y --allow-new-readers; test -e out/e/f`)
 }
 
+func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
+	h := newHistory(t)
+	h.startMirror()
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; "
+	h.run(0, env+`echo secret >pw; mkdir -p top/d top/raw; mkdir -m 700 top/private top/volume; dfs quota set top/volume 1G
+		echo one | tee top/f top/d/f top/raw/f top/team; chown 7:8 top/team; chmod 640 top/team; setfacl -m u:9:r top/team; setfattr -n user.s3.acl -v {} top/f
+		dfs backup add top $V/r --exclude /raw; dfs backup restore $V/r open; test $(stat -c %a open) = 755`)
+	for _, step := range [][2]string{
+		{"chmod 600 top/f", "chmod 644 top/f"}, {"chown 0 top/team", "chown 7 top/team"}, {"chgrp 0 top/team", "chgrp 8 top/team"},
+		{"setfacl -x u:9 top/team", "setfacl -m u:9:r top/team"}, {"setfattr -x user.s3.acl top/f", "setfattr -n user.s3.acl -v {} top/f"},
+		{"mv top/d/f top/private", "mv top/private/f top/d"}, {"chmod 700 top/d", "chmod 755 top/d"}, {"mv top/d top/volume", "mv top/volume/d top"},
+	} {
+		h.run(0, env+step[0]+"; "+failsWith("dfs backup restore $V/r top -y", "add --allow-new-readers")+
+			"dfs backup restore $V/r beside; test $(stat -c %a beside) = 700; rm -r beside; "+step[1])
+	}
+	h.run(0, env+"mv top/raw top/volume/old; mkdir top/raw top/new; dfs backup restore $V/r top --delete -y; test -s top/volume/old/f -a ! -e top/new")
+}
+
 func TestBackupRestoredInPlaceGivesNewerGrantsNoOldFiles(t *testing.T) {
 	h := newHistory(t)
 	h.startMirror()
@@ -50,7 +68,7 @@ func TestBackupRestoredInPlaceGivesNewerGrantsNoOldFiles(t *testing.T) {
 		dfs s3 key add bob --path box/top/key --user 7; `+refused("box/top -y", "key")+refused("box/top/key --only key -y", "")+`dfs s3 key remove bob
 		dfs s3 key add bob --path box --user 7; `+refused("box/top -y", "")+"dfs s3 key remove bob; dfs s3 bucket add web box/top/web")
 	must(t, client.Put("web?policy", []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::web/*"}]}`)))
-	h.run(0, env+refused("box/top -y", "web")+failsWith("dfs snapshot restore box/top --at s -y", "bucket .web., which is newer")+
+	h.run(0, env+failsWith("dfs backup restore $V/r box/top -y", "admits guests")+failsWith("dfs snapshot restore box/top --at s -y", "bucket .web., which is newer")+
 		"dfs auth token --path box/top/mount; "+refused("box/top/mount --only mount -y", "")+"test ! -e box/top/mount/f -a ! -e box/top/web/f")
 }
 

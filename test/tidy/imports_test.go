@@ -127,7 +127,7 @@ var table = []row{
 	{"mirror/folder", ". client client/fetch mirror/tree internal/access internal/wait internal/workfolder"},
 	{"mirror/ingest", ". internal/workfolder object client mirror/* internal/* proto/adminpb proto/mirrorpb"},
 	{"mirror/cmd/*", ". auth client mirror/* internal/* rpc proto/mirrorpb"},
-	{"mirror/snapshot", ". client client/fetch mirror/tree proto/mirrorpb"},
+	{"mirror/snapshot", ". object internal/access client client/fetch mirror/tree proto/mirrorpb"},
 	{"mirror/verify", ". client client/fetch object proto/adminpb internal/adminclient mirror/tree internal/access internal/exclude"},
 	{"mirror/settings", ". object object/policy client rpc proto/* internal/adminclient internal/exclude internal/wait"},
 	{"mirror/daemon", ". auth client client/fetch rpc mirror/* proto/* internal/adminclient internal/exclude internal/pace internal/ungated internal/wait"},
