@@ -43,7 +43,7 @@ func (w *worker) promote(ctx context.Context, encoded []byte) error {
 func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
-	var opens, purged string
+	var purged string
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
 		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
@@ -57,7 +57,9 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		if encoded, dropped, err = w.withoutMoved(ctx, list.Snapshots, encoded); err != nil {
 			return err
 		}
-		opens, _ = w.reopens(ctx, c.PromoteTo, to.Snapshot) // a failover must not fail for a warning
+		if err := w.mayGoBack(ctx, list.Snapshots[i], moment); err != nil {
+			return err
+		}
 		to.Undone, w.purged = w.common(), func(path string) { purged = path }
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
@@ -94,9 +96,6 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
 	}
 	noteFirst := func(text string) { s.Note = strings.TrimSuffix(text+"; "+s.Note, "; ") }
-	if opens != "" {
-		noteFirst(opens)
-	}
 	if purged != "" {
 		noteFirst(fmt.Sprintf("purged files have not come back, such as %.200q", purged))
 	}
@@ -109,6 +108,23 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
+}
+
+// mayGoBack asks once before the promotion of an earlier round opens anything. That includes the folders that were removed since:
+// the source may only have moved them to a private place.
+func (w *worker) mayGoBack(ctx context.Context, to *adminpb.Snapshot, moment time.Time) error {
+	s, about := w.state, "with the snapshot "+to.Name+","
+	answered := w.copy.Orders.Promotes > s.Tried.Promotes && s.Question == mirrorpb.State_OPEN && strings.Contains(s.Error, about)
+	if isBack := s.Base == nil && s.FreshNanos == moment.UnixNano(); answered || isBack {
+		return nil
+	}
+	opens, err := w.reopens(ctx, to.Number, s.Snapshot)
+	if err != nil { // a failover must stay possible
+		opens = fmt.Sprintf("files may get back readers whom they had lost (%v)", err)
+	} else if opens == "" {
+		return nil
+	}
+	return question{fmt.Errorf("%s %s: run it again to go on, or promote without --at", about, opens), mirrorpb.State_OPEN}
 }
 
 // checkBucketNames asks once before a promotion loses a bucket with its policy, as after a restore of the same folder for a drill.
@@ -175,7 +191,7 @@ func (w *worker) reopens(ctx context.Context, earlier, later uint64) (string, er
 	if err = cmp.Or(err, deltaErr); err != nil {
 		return "", err
 	}
-	name, err := d.Closed(ctx, w.fs, base, w.state.Rejoining)
+	name, err := d.Closed(ctx, w.fs, base)
 	if name == "" {
 		return "", err
 	}

@@ -16,9 +16,8 @@ import (
 )
 
 // Closed returns the name of a file or folder that has lost readers since the first snapshot, by new permissions or a move; empty if
-// there is none. base is the top in that snapshot. With removals it looks at removed folders too, which mv may have copied across
-// a boundary. That is of no use in a mirror, whose rounds close all that they remove.
-func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino, removals bool) (name string, _ error) {
+// there is none. base is the top in that snapshot. Removed folders count if their past is closed, as after an mv across a boundary.
+func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name string, _ error) {
 	type folder struct {
 		old  dfs.Ino // in the first snapshot
 		path string  // there; "/" if it is new
@@ -44,7 +43,7 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino, removal
 				f.gate = f.path
 			}
 			way = append(way, f)
-		case c.Kind == mirrorpb.Change_REMOVE && removals && c.Mode&dfs.TypeMask == dfs.TypeDir:
+		case c.Kind == mirrorpb.Change_REMOVE && c.Mode&dfs.TypeMask == dfs.TypeDir:
 			a, err = fs.Lookup(ctx, root, in.old, string(c.Name))
 		case c.Kind == mirrorpb.Change_PUT && !isNew && c.Mode&dfs.TypeMask == dfs.TypeFile:
 			if closed = c.Origin == mirrorpb.Change_MOVED && in.gate != "" && !strings.HasPrefix(string(c.Base), in.gate+"/"); !closed {
