@@ -71,7 +71,8 @@ func mayMove(k *keys.Bucket, x *metapb.ListedKey, to dfs.Layout) (*dfs.Attr, err
 	o, err := k.Find(x.Key[:min(len(x.Key), object.KeyMax)], object.VersionID(x.Version), 0)
 	a := o.Attr
 	asListed := uint64(a.Ino) == x.Ino && a.Written == x.Written && a.Change == x.Change && o.Old == x.Old
-	if err != nil || !asListed || !a.IsFile() || a.Nlink > 1 || !k.MayAge(x.Key, &a, to) {
+	weakensLocked := (o.Lock.Hold || o.Lock.Until != 0) && to.Parity() < a.Layout.Parity()
+	if err != nil || !asListed || weakensLocked || !a.IsFile() || a.Nlink > 1 || !k.MayAge(x.Key, &a, to) {
 		return nil, err
 	}
 	return &a, nil

@@ -16,7 +16,7 @@ import (
 )
 
 // Bytes in a shared chunk age when all files that have them are due for the same layout, and then once for all. So aging
-// never adds a copy.
+// adds no lasting copy.
 
 // sharers has the due files with bytes in shared chunks. They outlast a round, because gateways offer them page by page.
 type sharers struct {
@@ -54,11 +54,22 @@ func (s *sharers) layoutFor(p repair.Piece) (layout dfs.Layout, some bool) {
 			layout, some, agree = l, some || due, agree && due && (layout == 0 || l == layout)
 		}
 	}
-	// The snapshots of other files go along, but never to a single copy.
-	if !agree || layout.Parity() == 0 && slices.ContainsFunc(p.Rows(), func(r meta.ExtentRow) bool { return s.files[r.Body].layout != layout }) {
+	if !agree {
 		return 0, some
 	}
 	return layout, some
+}
+
+// pieces unites the rows that move together. The snapshots of other files go along, but never to a single copy: they keep the old bytes.
+func (s *sharers) pieces(rows []meta.ExtentRow) (list []repair.Piece) {
+	for _, p := range repair.PiecesOf(rows) {
+		if layout, _ := s.layoutFor(p); layout != 0 && layout.Parity() == 0 {
+			list = append(list, p.Only(func(r meta.ExtentRow) bool { return s.files[r.Body].layout == layout })...)
+		} else {
+			list = append(list, p)
+		}
+	}
+	return list
 }
 
 // moveShared finds the users of the shared chunks, and moves what they agree on.
@@ -83,7 +94,7 @@ func (r *round) moveShared(ctx context.Context) error {
 		}
 		chunks, took = chunks[done:], took+time.Since(began)
 		moves, own := map[dfs.Layout][]repair.Piece{}, map[dfs.Ino][]dfs.Extent{}
-		for _, p := range repair.PiecesOf(rows) {
+		for _, p := range s.pieces(rows) {
 			if layout, some := s.layoutFor(p); layout != 0 && len(p.Rows()) == 1 {
 				only := p.Rows()[0]
 				own[only.Body] = append(own[only.Body], only.Extent)

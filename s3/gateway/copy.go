@@ -87,7 +87,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		same, byID := from.bucket.name == b.name && from.key == *in.Key, strings.Contains(*in.CopySource, "?versionId=")
-		if r.header("X-Amz-Storage-Class") == "STANDARD" && from.Stored != 0 && from.Stored != from.Attr.Layout {
+		if same && r.header("X-Amz-Storage-Class") == object.Standard && r.hasMoved(from) {
 			same = false // a new file brings the bytes back from their class
 		}
 		if same && !byID && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {

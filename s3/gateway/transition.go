@@ -41,6 +41,20 @@ func (r *request) classNames() classNames {
 	return names
 }
 
+// hasMoved reports whether an object has bytes in a storage class. The policy of a restored or cloned file is that of its bytes,
+// so its folder counts too.
+func (r *request) hasMoved(o original) bool {
+	if o.Stored == 0 || o.Stored != o.Attr.Layout {
+		return o.Stored != 0
+	}
+	place, err := o.bucket.Place(r.ctx, o.key, object.Condition{})
+	named := r.classNames().of(o.Stored) != object.Standard
+	if err != nil { // a new file fails too, and says why
+		return named
+	}
+	return o.Stored != place.Layout && (named || o.Stored.Parity() <= place.Layout.Parity())
+}
+
 // checkClasses refuses rules with a storage class that the cluster lacks. It asks the leader, since the class may be new.
 func (r *request) checkClasses(c *lifecycle.Config) error {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.StorageClasses()))) {

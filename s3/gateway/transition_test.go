@@ -3,6 +3,8 @@ package gateway
 import (
 	"bytes"
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
@@ -175,4 +177,34 @@ func TestEditedObjectShowsItsClassAndComesBackWhole(t *testing.T) {
 	shows(t, s.root, "box", "StorageClass", "STANDARD_IA")
 	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k", "X-Amz-Storage-Class", "STANDARD", "X-Amz-Metadata-Directive", "REPLACE"))
 	shows(t, s.root, "box", "StorageClass", "STANDARD")
+}
+
+func TestRenamedObjectMovesAndComesBackAfterARestore(t *testing.T) {
+	t.Parallel()
+	s := newSiteWithClasses(t)
+	must(t, s.root.Put("box/first", make([]byte, 128<<10)), s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/first"))
+	snapshot := s.takeSnapshot("s")
+	must(t, remove(s.root, "box/first"), s.root.Put("box?lifecycle", rulesOf(atOnce)))
+	s.cluster.Eventually("the move, once the leader has freed the other name", func() error {
+		must(t, s.sweepLater())
+		if text, err := s.root.Get("box"); !bytes.Contains(text, []byte("_IA")) {
+			return fmt.Errorf("%s, %v", text, err)
+		}
+		return nil
+	})
+	must(t, s.root.Put("box?lifecycle", rulesOf("<Prefix>other</Prefix>"+atOnce)), remove(s.root, "box/k"), s.restore("box", snapshot))
+	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD_IA")
+	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k", "X-Amz-Storage-Class", "STANDARD"))
+	shows(t, s.root, "box", "StorageClass", "STANDARD STANDARD")
+}
+
+func TestLockedVersionLosesNoRedundancy(t *testing.T) {
+	t.Parallel()
+	s, data := newSiteWithClasses(t), make([]byte, 128<<10)
+	sum := md5.Sum(data)
+	must(t, s.root.Put("vault", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"),
+		s.root.Put("vault/held", data, "X-Amz-Object-Lock-Legal-Hold", "ON", "Content-MD5", base64.StdEncoding.EncodeToString(sum[:])),
+		s.root.Put("vault/z", data), s.root.Put("vault?lifecycle", rulesOf(atOnce)), s.sweepLater())
+	s.awaitMove("vault/z")
+	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD_IA")
 }
