@@ -3,8 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-
-	"golang.org/x/sync/errgroup"
+	"time"
 
 	"dfs"
 	"dfs/client/diskcache"
@@ -18,7 +17,6 @@ import (
 const (
 	warmBytes   = 16 << 20
 	warmExtents = 1024
-	warmAtOnce  = 4
 )
 
 // DiskCache is the cache of Config.DiskCache.
@@ -55,8 +53,10 @@ func (c *DiskCache) Stats() diskcache.Stats { return c.fetcher.Disk().Stats() }
 // Drop empties the cache.
 func (c *DiskCache) Drop(ctx context.Context) error { return c.fetcher.Disk().Drop(ctx) }
 
-// Unpin ends all pins, and keeps the pages.
-func (c *DiskCache) Unpin(ctx context.Context) error { return c.fetcher.Disk().Unpin(ctx) }
+// Unpin ends the pins of the warm-up that began at t, or all if that is zero. It keeps the pages.
+func (c *DiskCache) Unpin(ctx context.Context, t time.Time) error {
+	return c.fetcher.Disk().Unpin(ctx, t)
+}
 
 // Warm brings the next bytes of a file to the disk, from off on. It returns where to go on, or 0 at the end of the file.
 // It fails with diskcache.ErrFull.
@@ -73,13 +73,7 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 	err = fetch.Follow(ctx, func(doubts bool) (err error) {
 		var parts []fetch.Part
 		parts, next, err = in.nextParts(ctx, off)
-		group, both := errgroup.WithContext(ctx)
-		group.SetLimit(warmAtOnce)
-		for _, pt := range parts {
-			pt.Doubts = doubts
-			group.Go(func() error { return c.fetcher.Warm(both, pt, w) })
-		}
-		return cmp.Or(err, group.Wait())
+		return cmp.Or(err, c.fetcher.WarmAll(ctx, parts, doubts, w))
 	}, in.forgetExtents)
 	return next, err
 }

@@ -30,7 +30,7 @@ func (fs *fileSystem) orderCache(ctx context.Context, header *gofuse.InHeader, t
 	case order.Drop:
 		err = cache.Drop(ctx)
 	case order.Unpin:
-		err = cache.Unpin(ctx)
+		err = cache.Unpin(ctx, order.Since)
 	case order.Warm:
 		var f *client.File
 		if f, err = fs.client.Open(ctx, fs.asker(header), fs.ino(header.NodeId), uint32(os.O_RDONLY)); err != nil { // the kernel has checked nothing

@@ -66,7 +66,7 @@ type Cache struct {
 
 	mu     sync.Mutex
 	chunks map[name]*entry
-	order  order.List[*entry] // those that are not pinned, the least recently used first
+	order  order.List[*entry] // those with pages that are not pinned, the least recently used first
 	stats  Stats
 	purged uint64 // the last purge that a map has told of
 }
@@ -188,7 +188,7 @@ func (r Record) Pages(from, to int) (lo, hi int) {
 // from rpc.Alloc.
 func (c *Cache) Read(ctx context.Context, r Record, from, to int) (off int, data []byte) {
 	from, to = r.Pages(from, to)
-	if c.use(r.name()) && c.late.Load() < lateMax && c.reads.Load() < readsMax {
+	if c.use(r.name(), r.pageRange(from, to)) && c.late.Load() < lateMax && c.reads.Load() < readsMax {
 		brief, cancel := context.WithTimeoutCause(ctx, patience, errLate)
 		defer cancel()
 		var err error
@@ -254,7 +254,7 @@ func (c *Cache) newFill(r Record, off int, data []byte) fill {
 // Warming says how Warm makes room.
 type Warming struct {
 	Since time.Time // chunks may go that were last used before
-	Pin   bool      // the chunks stay until Drop
+	Pin   bool      // the pages stay until Unpin or Drop
 }
 
 // Warm returns when the disk has whole pages of a record. It calls fetch if it lacks some. It fails with ErrFull.
@@ -264,7 +264,8 @@ func (c *Cache) Warm(ctx context.Context, r Record, from, to int, w Warming, fet
 	}
 	var data []byte
 	var err error
-	if c.use(r.name()) {
+	wanted := r.pageRange(from, to) // fetch may bring more
+	if c.use(r.name(), wanted) {
 		brief, cancel := context.WithTimeoutCause(ctx, orderWait, errLate)
 		defer cancel()
 		data, err = onDisk(brief, c, func() ([]byte, error) { return c.files.read(r, from, to) })
@@ -283,7 +284,7 @@ func (c *Cache) Warm(ctx context.Context, r Record, from, to int, w Warming, fet
 		})
 	}
 	if rpc.Free(data); err == nil && w.Pin {
-		err = c.await(ctx, func() error { return c.pin(ctx, r.name()) })
+		err = c.await(ctx, func() error { return c.pin(ctx, r.name(), wanted, w.Since) })
 	}
 	return err
 }

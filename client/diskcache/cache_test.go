@@ -250,7 +250,7 @@ func TestFolderThatOtherUsersCanChangeIsRefused(t *testing.T) {
 func TestUnpinKeepsPagesUntilOthersNeedTheSpace(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := start(t, disk.OS(), t.TempDir(), 5*recordBytes/2)
-		err := errors.Join(c.warm(record(0), Warming{Pin: true}), c.warm(record(1), Warming{Pin: true}), c.Unpin(t.Context()))
+		err := errors.Join(c.warm(record(0), Warming{Pin: true}), c.warm(record(1), Warming{Pin: true}), c.Unpin(t.Context(), time.Time{}))
 		if pins, _ := filepath.Glob(c.files.dir + "/*" + pinSuffix); err != nil || len(pins) > 0 || c.Stats().Pinned != 0 || !c.has(record(1)) {
 			t.Fatalf("%v, %v, %+v", err, pins, c.Stats())
 		}
@@ -258,6 +258,81 @@ func TestUnpinKeepsPagesUntilOthersNeedTheSpace(t *testing.T) {
 		w := Warming{Pin: true, Since: time.Now()}
 		if err := errors.Join(c.warm(record(1), w), c.warm(record(2), w)); err != nil || c.has(record(0)) {
 			t.Errorf("the new record has not replaced the dead one: %v", err)
+		}
+	})
+}
+
+// neighbour returns another record of the same chunk.
+func neighbour(r Record, n int) Record {
+	r.At += uint32(n) * uint32(dfs.RecordSpace(recordBytes))
+	return r
+}
+
+func TestPinCoversNoNeighbours(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		dir, own := t.TempDir(), neighbour(record(0), 1)
+		c := start(t, disk.OS(), dir, 4*recordBytes)
+		if err := c.warm(own, Warming{Pin: true}); err != nil {
+			t.Fatal(err)
+		}
+		c.reads(record(0))
+		c.reads(neighbour(own, 1))
+		c.Close()
+		if c = start(t, disk.OS(), dir, 4*recordBytes); c.Stats().Pinned > 5*recordBytes/4 || !c.has(record(0)) {
+			t.Errorf("want one pinned record, and its neighbours: %+v", c.Stats())
+		}
+		time.Sleep(time.Second)
+		w := Warming{Since: time.Now()}
+		c.has(own) // this is no use of the neighbours
+		if err := errors.Join(c.warm(record(1), w), c.warm(record(2), w)); err != nil || !c.has(own) || c.has(record(0)) || c.Stats().Errors > 0 {
+			t.Errorf("the neighbours have not made room: %v, %+v", err, c.Stats())
+		}
+	})
+}
+
+func TestPinsYieldToASmallerLimit(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := start(t, disk.OS(), dir, 1<<20)
+		for i := range 4 {
+			if err := c.warm(record(i), Warming{Pin: true}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Close()
+		if st := start(t, disk.OS(), dir, 3*recordBytes).Stats(); st.Used > st.Limit || st.Pinned < 2*recordBytes {
+			t.Errorf("want the two pins that fit: %+v", st)
+		}
+	})
+}
+
+func TestEmptyPinOfAnOlderMountCoversItsChunk(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := start(t, disk.OS(), dir, 1<<20)
+		c.reads(record(0))
+		c.Close()
+		err := os.WriteFile(c.files.path(record(0).name())+pinSuffix, nil, 0o600)
+		if st := start(t, disk.OS(), dir, 1<<20).Stats(); err != nil || st.Pinned < recordBytes {
+			t.Errorf("%v, %+v", err, st)
+		}
+	})
+}
+
+func TestFailedWarmUpEndsOnlyItsOwnPins(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := start(t, disk.NewMem(), "/c", 1<<30)
+		failed, other := Warming{Pin: true, Since: time.Now()}, Warming{Pin: true, Since: time.Now().Add(1)}
+		err := errors.Join(c.warm(record(0), other), c.warm(record(1), failed), c.warm(record(1), other))
+		want := c.Stats().Pinned
+		for _, r := range []Record{record(0), neighbour(record(0), 1), record(2)} {
+			err = errors.Join(err, c.warm(r, failed))
+		}
+		if err = errors.Join(err, c.Unpin(t.Context(), failed.Since)); err != nil || c.Stats().Pinned != want {
+			t.Errorf("want %d pinned bytes: %+v, %v", want, c.Stats(), err)
+		}
+		if c.Close(); start(t, c.cfg.FS, "/c", 1<<30).Stats().Pinned != want {
+			t.Error("the next cache has other pins")
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"sync/atomic"
 	"syscall"
 
@@ -29,6 +30,9 @@ type name struct {
 
 func (r Record) name() name { return name{r.Life, r.Chunk} }
 
+// pages returns how many the file can have.
+func (n name) pages() int64 { return int64(n.chunk.Layout().Data()) * dfs.ChunkBytes / dfs.PageBytes }
+
 const nameFormat = "%016x-%016x"
 
 func (n name) String() string { return fmt.Sprintf(nameFormat, n.life, uint64(n.chunk)) }
@@ -43,7 +47,7 @@ func parseName(text string) (n name, ok bool) {
 func (r Record) place(off int) (page, at int64) {
 	k := int64(r.Chunk.Layout().Data())
 	page = (k*int64(r.At) + int64(off)) / dfs.PageBytes
-	return page, k*dfs.ChunkBytes/dfs.PageBytes*sumBytes + page*dfs.PageBytes
+	return page, r.name().pages()*sumBytes + page*dfs.PageBytes
 }
 
 // sums returns the table's part for some pages. A sum also covers the place, so that no page passes for another one.
@@ -66,28 +70,45 @@ type files struct {
 
 func (f *files) path(n name) string { return path.Join(f.dir, n.String()) }
 
-// read returns whole pages of a payload; nil if one is absent.
-func (f *files) read(r Record, from, to int) ([]byte, error) {
-	page, at := r.place(from)
-	table := make([]byte, dfs.Pages(to-from)*sumBytes)
-	err := f.readAt(r, os.O_RDONLY, table, page*sumBytes)
-	for i := 0; err == nil && i < len(table); i += sumBytes {
-		if binary.LittleEndian.Uint32(table[i:]) == 0 {
+// table returns the sums of some pages; nil if one is absent.
+func (f *files) table(n name, r pageRange) ([]byte, error) {
+	table := make([]byte, (r.end-r.first)*sumBytes)
+	if err := f.readAt(n, os.O_RDONLY, table, r.first*sumBytes); err != nil {
+		return nil, faultOf(err)
+	}
+	for sum := range slices.Chunk(table, sumBytes) {
+		if binary.LittleEndian.Uint32(sum) == 0 {
 			return nil, nil
 		}
 	}
+	return table, nil
+}
+
+// faultOf returns nil for the errors of a file that is just coming or going.
+func faultOf(err error) error {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// read returns whole pages of a payload; nil if one is absent.
+func (f *files) read(r Record, from, to int) ([]byte, error) {
+	table, err := f.table(r.name(), r.pageRange(from, to))
+	if table == nil {
+		return nil, err
+	}
+	_, at := r.place(from)
 	data := rpc.Alloc(dfs.Pages(to-from) * dfs.PageBytes)
-	if err == nil {
-		err = f.readPages(r, data, at)
-	}
-	if data = data[:to-from]; err == nil && string(r.sums(from, data)) != string(table) {
-		err = fmt.Errorf("%s has a damaged page", f.path(r.name()))
-	}
-	if err == nil {
+	err = f.readPages(r, data, at)
+	if data = data[:to-from]; err == nil && string(r.sums(from, data)) == string(table) {
 		return data, nil
 	}
-	if rpc.Free(data); errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) { // the file is just coming or going
-		err = nil
+	if rpc.Free(data); err != nil {
+		return nil, faultOf(err)
+	}
+	if table, err = f.table(r.name(), r.pageRange(from, to)); table != nil { // else it was evicted meanwhile
+		err = fmt.Errorf("%s has a damaged page", f.path(r.name()))
 	}
 	return nil, err
 }
@@ -95,19 +116,19 @@ func (f *files) read(r Record, from, to int) ([]byte, error) {
 // readPages passes by the kernel's cache, which has the same bytes as pages of the mount.
 func (f *files) readPages(r Record, p []byte, at int64) error {
 	if !f.buffered.Load() {
-		if err := f.readAt(r, os.O_RDONLY|syscall.O_DIRECT, p, at); !errors.Is(err, syscall.EINVAL) {
+		if err := f.readAt(r.name(), os.O_RDONLY|syscall.O_DIRECT, p, at); !errors.Is(err, syscall.EINVAL) {
 			return err
 		}
 	}
-	err := f.readAt(r, os.O_RDONLY, p, at)
+	err := f.readAt(r.name(), os.O_RDONLY, p, at)
 	if err == nil {
 		f.buffered.Store(true)
 	}
 	return err
 }
 
-func (f *files) readAt(r Record, flag int, p []byte, at int64) error {
-	file, err := f.fs.OpenFile(f.path(r.name()), flag)
+func (f *files) readAt(n name, flag int, p []byte, at int64) error {
+	file, err := f.fs.OpenFile(f.path(n), flag)
 	if err != nil {
 		return err
 	}
@@ -133,9 +154,6 @@ func (f *files) write(x fill) error {
 	}
 	return cmp.Or(err, file.Close())
 }
-
-// pinSuffix ends the name of the empty file that pins a chunk.
-const pinSuffix = ".pin"
 
 // remove removes the file of a chunk, and its pin.
 func (f *files) remove(n name) error {

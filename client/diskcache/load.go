@@ -17,7 +17,7 @@ const lockFile = "lock"
 // folderOf returns the cache's own folder. The cache touches nothing else in Config.Dir.
 func folderOf(cfg Config) string { return path.Join(cfg.Dir, "dfs-cache-"+cfg.Cluster.String()) }
 
-// load takes the folder, and lists its files. It reads none of them.
+// load takes the folder, and lists its files. It reads only those of pins.
 func (c *Cache) load() (_ io.Closer, err error) {
 	fs, dir := c.cfg.FS, c.files.dir
 	if err := fs.MkdirAll(dir); err != nil {
@@ -43,14 +43,14 @@ func (c *Cache) load() (_ io.Closer, err error) {
 		if n, ok := parseName(e.Name); ok {
 			c.measure(n)
 			if i+1 < len(list) && list[i+1].Name == e.Name+pinSuffix {
-				c.notePinned(n)
+				c.loadPins(n)
 			}
 		}
 	}
 	c.mu.Lock()
 	c.stats.Limit = cmp.Or(c.cfg.Bytes, (int64(free)+c.stats.Used)/2)
 	c.mu.Unlock()
-	_ = c.reserve(c.ctx, 0, farFuture()) // the limit may be lower than the last time; pinned chunks may exceed it
+	c.shrink()
 	return lock, nil
 }
 

@@ -9,7 +9,7 @@ const Xattr = "system.dfs.cache."
 // Order asks a mount for the state of its cache, after it has done something.
 type Order struct {
 	Drop  bool `json:"drop,omitempty"`
-	Unpin bool `json:"unpin,omitempty"` // all chunks
+	Unpin bool `json:"unpin,omitempty"` // all chunks, or what the warm-up with Since has pinned
 
 	Warm  bool      `json:"warm,omitempty"` // the next bytes of the file that has the attribute
 	Off   int64     `json:"off,omitempty"`

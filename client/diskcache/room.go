@@ -31,17 +31,20 @@ type entry struct {
 	name  name
 	bytes int64
 	used  time.Time
-	place *order.Place // nil: it is pinned
+	place *order.Place // nil: all its pages are pinned
+
+	pins   pins
+	pinned int64 // of bytes
 }
 
 func farFuture() time.Time { return time.Now().Add(keptFor) }
 
-// use reports whether a chunk has a file, and keeps that for longer.
-func (c *Cache) use(n name) bool {
+// use reports whether a chunk has a file, and keeps that for longer. A use of pinned pages does not keep their neighbours.
+func (c *Cache) use(n name, r pageRange) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.chunks[n]
-	if e != nil && e.place != nil {
+	if e != nil && e.place != nil && !e.pins.pages.covers(r) {
 		e.used = time.Now()
 		c.order.MoveToBack(e.place)
 	}
@@ -92,7 +95,7 @@ func (c *Cache) makeRoom(ctx context.Context, bytes int64, since time.Time) erro
 		case oldest == nil:
 			return ErrFull
 		}
-		if err := c.remove(ctx, oldest.name, func(e *entry) bool { return e.place != nil && e.used.Before(since) }); err != nil {
+		if err := c.remove(ctx, oldest.name, func(e *entry) (bool, pageSet) { return e.place != nil && e.used.Before(since), e.pins.pages }); err != nil {
 			return err
 		}
 	}
@@ -153,38 +156,47 @@ func (c *Cache) measure(n name) {
 		c.chunks[n], e.place = e, c.order.PushBack(e)
 	}
 	if err == nil {
-		c.resizeLocked(e, info.Allocated)
+		c.resizeLocked(e, info.Allocated, e.pins.pages.space())
 	}
 }
 
 // +checklocks:c.mu
-func (c *Cache) resizeLocked(e *entry, bytes int64) {
-	if c.stats.Used += bytes - e.bytes; e.place == nil {
-		c.stats.Pinned += bytes - e.bytes
+func (c *Cache) resizeLocked(e *entry, bytes, pinned int64) {
+	pinned = min(pinned, bytes)
+	c.stats.Used += bytes - e.bytes
+	c.stats.Pinned += pinned - e.pinned
+	e.bytes, e.pinned = bytes, pinned
+	switch evictable := c.chunks[e.name] == e && (e.pins.pages == nil || pinned < bytes); {
+	case evictable && e.place == nil:
+		e.used, e.place = time.Now(), c.order.PushBack(e)
+	case !evictable && e.place != nil:
+		c.order.Remove(e.place)
+		e.place = nil
 	}
-	e.bytes = bytes
 }
 
 // +checklocks:c.mu
 func (c *Cache) forgetLocked(e *entry) {
 	delete(c.chunks, e.name)
-	if c.resizeLocked(e, 0); e.place != nil {
-		c.order.Remove(e.place)
-	}
+	c.resizeLocked(e, 0, 0)
 }
 
-// remove removes the file of a chunk, if it is still unwanted.
-func (c *Cache) remove(ctx context.Context, n name, unwanted func(*entry) bool) error {
+// remove removes the pages of a chunk, if it is still unwanted, except those that stay.
+func (c *Cache) remove(ctx context.Context, n name, unwanted func(*entry) (is bool, stay pageSet)) error {
 	return c.change(ctx, n, func() error {
+		var goes bool
+		var stay pageSet
 		c.mu.Lock()
-		e := c.chunks[n]
-		goes := e != nil && unwanted(e)
-		if goes {
-			c.forgetLocked(e) // before the file, so that Warm does not count on it
+		if e := c.chunks[n]; e != nil {
+			if goes, stay = unwanted(e); goes && stay == nil {
+				c.forgetLocked(e) // before the file, so that Warm does not count on it
+			}
 		}
 		c.mu.Unlock()
 		if !goes {
 			return nil
+		} else if stay != nil {
+			return c.trim(n, stay)
 		}
 		err := c.files.remove(n)
 		if err != nil {
@@ -192,57 +204,6 @@ func (c *Cache) remove(ctx context.Context, n name, unwanted func(*entry) bool) 
 		}
 		return err
 	})
-}
-
-// pin keeps the file of a chunk until Drop, also for later caches.
-func (c *Cache) pin(ctx context.Context, n name) error {
-	return c.change(ctx, n, func() error {
-		if !c.use(n) {
-			return errDropped
-		}
-		file, err := c.cfg.FS.Create(c.files.path(n) + pinSuffix)
-		if err != nil {
-			return err
-		}
-		c.notePinned(n)
-		return file.Close()
-	})
-}
-
-func (c *Cache) notePinned(n name) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.chunks[n]; e != nil && e.place != nil {
-		c.order.Remove(e.place)
-		e.place = nil
-		c.stats.Pinned += e.bytes
-	}
-}
-
-// Unpin ends all pins. Their pages stay until others need the space, so pinning a file again fetches only what has moved.
-func (c *Cache) Unpin(ctx context.Context) error {
-	err := c.usable()
-	c.mu.Lock()
-	pinned := slices.DeleteFunc(slices.Collect(maps.Values(c.chunks)), func(e *entry) bool { return e.place != nil })
-	c.mu.Unlock()
-	for i := 0; i < len(pinned) && err == nil; i++ {
-		n := pinned[i].name
-		err = c.await(ctx, func() error { return c.change(ctx, n, func() error { return c.unpin(n) }) })
-	}
-	return err
-}
-
-func (c *Cache) unpin(n name) error {
-	if err := c.cfg.FS.Remove(c.files.path(n) + pinSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.chunks[n]; e != nil && e.place == nil {
-		e.used, e.place = time.Now(), c.order.PushBack(e)
-		c.stats.Pinned -= e.bytes
-	}
-	return nil
 }
 
 // Drop removes all pages from the disk, also pinned ones and those on their way.
@@ -264,7 +225,7 @@ func (c *Cache) Drop(ctx context.Context) error {
 		if ctx.Err() != nil || errors.Is(err, errLate) {
 			return cmp.Or(err, context.Cause(ctx))
 		}
-		err = cmp.Or(c.await(ctx, func() error { return c.remove(ctx, n, func(*entry) bool { return true }) }), err)
+		err = cmp.Or(c.await(ctx, func() error { return c.remove(ctx, n, func(*entry) (bool, pageSet) { return true, nil }) }), err)
 	}
 	return err
 }

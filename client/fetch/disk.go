@@ -6,6 +6,8 @@ import (
 	"hash/fnv"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"dfs"
 	"dfs/client/diskcache"
 	"dfs/internal/era"
@@ -72,6 +74,19 @@ func (fr *Fetcher) load(ctx context.Context, pt Part, lo, hi int) (off int, data
 		fr.disk.Offer(r, off, data)
 	}
 	return off, data, err
+}
+
+const warmAtOnce = 4
+
+// WarmAll is Warm for several parts, with Part.Doubts.
+func (fr *Fetcher) WarmAll(ctx context.Context, parts []Part, doubts bool, w diskcache.Warming) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(warmAtOnce)
+	for _, pt := range parts {
+		pt.Doubts = doubts
+		group.Go(func() error { return fr.Warm(ctx, pt, w) })
+	}
+	return group.Wait()
 }
 
 // Warm returns when the disk cache has the extent of a part. For a small file it fetches the whole record, which has its

@@ -40,3 +40,19 @@ func TestWarmCacheServesTheNextMount(t *testing.T) {
 		t.Errorf("%d requests for the target of a symlink", n)
 	}
 }
+
+func TestPinsEndByUnpinAndByFailure(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	must(t, os.Chmod(binaries, 0o755))
+	must(t, os.Chmod(c.dir, 0o755))
+	m := c.mount(t, "disk-cache="+filepath.Join(c.dir, "cache"), "disk-cache-size=64M")
+	command(t, m.dir, "env", "PATH="+binaries+":"+os.Getenv("PATH"), "sh", "-ec", featureShell+`
+		bytes() { dfs cache status -o json | grep $1_bytes | tr -dc 0-9; }
+		dfs policy set . copies=1; head -c 100K /dev/urandom >small; yes | head -c 66M >large
+		dfs cache warm --pin small
+		fails 'is full' dfs cache warm --pin small large
+		fails 'only root' user 1000 dfs cache unpin
+		dfs cache status; test $(bytes pinned) -gt 100000; test $(bytes pinned) -lt 200000
+		dfs cache unpin; test $(bytes pinned) = 0; test $(bytes used) -gt 100000`)
+}

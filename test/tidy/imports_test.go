@@ -166,7 +166,7 @@ var importers = map[string]string{
 	"google.golang.org/protobuf":             "meta/aging meta/delta meta/mirrors mirror/daemon mirror/ingest mirror/settings mirror/snapshot csi/plugin csi/controller rpc meta/volumes meta/objects client/objects client/internal/queue client/internal/estate s3/gateway meta/duty meta/history meta/trees meta/certs meta/masterdir meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs/internal/command",
-	"golang.org/x/sync":                      "meta/mirrors mirror/* s3/gateway meta/objects rpc meta/volumes meta/copies cmd/dfs cmd/dfs/internal/cache meta/repair meta/rewrite meta/trees meta/server chunk/server chunk client client/append client/internal/move client/internal/estate",
+	"golang.org/x/sync":                      "meta/mirrors mirror/* s3/gateway meta/objects rpc meta/volumes meta/copies cmd/dfs cmd/dfs/internal/cache meta/repair meta/rewrite meta/trees meta/server chunk/server chunk client client/append client/fetch client/internal/move client/internal/estate",
 	"golang.org/x/time":                      "internal/pace",
 	"golang.org/x/net":                       "internal/page s3/gateway",
 	"golang.org/x/sys":                       "mirror/ingest csi/node internal/clock internal/disk internal/machine internal/mounthost internal/mountinfo internal/procfs internal/supervisor rpc client/fetch fuse fuse/internal/* cmd/*",

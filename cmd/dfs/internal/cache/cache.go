@@ -98,7 +98,7 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 	case err != nil:
 		return answer, fmt.Errorf("%s: %w", path, err)
 	case answer.Full:
-		return answer, fmt.Errorf("%s: it has %s of %s, and %s of that are pinned. Warm less, raise disk-cache-size, or run 'dfs cache unpin'",
+		return answer, fmt.Errorf("%s: it had %s of %s, and %s of that were pinned. Warm less, raise disk-cache-size, or run 'dfs cache unpin'",
 			answer.Error, text.Bytes(uint64(answer.Stats.Used)), text.Bytes(uint64(answer.Stats.Limit)), text.Bytes(uint64(answer.Stats.Pinned)))
 	case answer.Error != "":
 		return answer, fmt.Errorf("%s: %s", path, answer.Error)
@@ -176,6 +176,7 @@ Exit code 1: the cache lacks something, such as files that the user may not read
 				}
 			}
 			if err := w.run(cmd.Context(), cmd.ErrOrStderr()); err != nil {
+				w.unpin(context.WithoutCancel(cmd.Context()), cmd.ErrOrStderr())
 				return err
 			}
 			v := warmView{"dfs.cache-warm/v1", w.files.Load(), w.bytes.Load(), w.closed.Load()}
@@ -210,6 +211,21 @@ func (w *warmUp) run(ctx context.Context, progress io.Writer) error {
 		workers.Go(func() error { return skipClosed(w.file(ctx, path, size), &w.closed) })
 	})
 	return cmp.Or(workers.Wait(), beside.Wait(), err)
+}
+
+// unpin takes back the pins of a warm-up that has failed. They would fill the cache with some part of the files.
+func (w *warmUp) unpin(ctx context.Context, notes io.Writer) {
+	done := map[uint64]bool{} // by mount
+	for _, path := range w.paths {
+		var st unix.Stat_t
+		if !w.order.Pin || unix.Stat(path, &st) != nil || done[st.Dev] {
+			continue
+		}
+		done[st.Dev] = true
+		if answer, err := orderCache(ctx, path, diskcache.Order{Unpin: true, Since: w.order.Since}); err == nil {
+			fmt.Fprintf(notes, "note: %s stay pinned in %s\n", text.Bytes(uint64(answer.Stats.Pinned)), answer.Stats.Dir)
+		}
+	}
 }
 
 // skipClosed counts what the user may not read, and ignores what a program has removed meanwhile.
