@@ -3,6 +3,7 @@ package budget
 
 import (
 	"context"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,16 +35,20 @@ func NewShared(max int64) *Shared { return &Shared{max: max} }
 // full for hours. The bound is exceeded by two such parts at most.
 const sparePart = 16
 
+// costOf returns what a buffer of n bytes counts for. The journal rounds it up to a power of two, and has twice the bound for each
+// size from a page on. So a buffer counts for more than half of its place, or the spare parts would not fit there.
+func costOf(n int) int64 { return int64(max(n, 1<<bits.Len(uint(max(n, dfs.PageBytes)-1))/8*5)) }
+
 // Take takes n bytes for a policy if they are free. Its first caller gets any number, so no client waits for the bytes of another one.
 func (b *Budget) Take(l dfs.Layout, n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	spare := b.max / sparePart
-	fits := b.used+int64(n) <= b.max || b.of[l] <= spare && b.used <= b.max+2*spare
+	fits := b.used+costOf(n) <= b.max || b.of[l] <= spare && b.used <= b.max+2*spare
 	if !fits || b.of[l] > 0 && b.all.above(n, 1) {
 		return false
 	}
-	b.addLocked(l, int64(n))
+	b.addLocked(l, costOf(n))
 	return true
 }
 
@@ -67,14 +72,14 @@ func (b *Budget) Leave() {
 func (b *Budget) Exceed(l dfs.Layout, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.addLocked(l, int64(n))
+	b.addLocked(l, costOf(n))
 }
 
 // Give returns n bytes.
 func (b *Budget) Give(l dfs.Layout, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.addLocked(l, -int64(n))
+	b.addLocked(l, -costOf(n))
 	b.freed.Wake()
 }
 
