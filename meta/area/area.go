@@ -201,7 +201,11 @@ func (k *Keeper) numberAreas() {
 				}
 				return err
 			})
-			if (open || ending) && k.Full() && !k.term.FlushBriefly(k.ctx) {
+			recalled := folder
+			if !open {
+				recalled = dfs.RootIno // emptyAreas works on all that end
+			}
+			if (open || ending) && k.Full() && !k.term.FlushBriefly(k.ctx, recalled) {
 				failure = errNoSpace // a recall would discard the writes that wait for space
 			} else if open {
 				failure = k.numberArea(folder)

@@ -55,10 +55,11 @@ func (t *Term) NoteRules(r dfs.Rules) { t.rules.Or(uint32(r)) }
 const briefWait = 2 * time.Second
 
 // FlushBriefly has the mounts send their changes, and tells them the rules. It does without late mounts: a heartbeat brings the rules too.
-func (t *Term) FlushBriefly(ctx context.Context) (all bool) {
+// With areas, it does not wait for bytes outside them.
+func (t *Term) FlushBriefly(ctx context.Context, areas ...dfs.Ino) (all bool) {
 	brief, cancel := context.WithTimeout(ctx, briefWait)
 	defer cancel()
-	return len(t.Leases.FlushAll(brief)) == 0
+	return len(t.Leases.Flush(brief, &lease.Cut{Areas: areas})) == 0
 }
 
 // flushWait is how long Flush waits.

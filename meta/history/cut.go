@@ -39,19 +39,10 @@ func (k *Keeper) NoteUnflushed(ctx context.Context, req *metapb.ReturnRequest) e
 	if err := group.Bound("unflushed files", len(req.Unflushed), unflushedMax); err != nil {
 		return err
 	}
-	areas := map[dfs.Ino]bool{0: true, dfs.RootIno: true}
-	add := func(area dfs.Ino) (bool, error) { areas[area] = true; return true, nil }
-	err := k.group.ReadLong(ctx, func(v meta.View) error {
-		for _, ino := range req.Unflushed {
-			in, err := v.InodeRow(dfs.Ino(ino))
-			if in != nil {
-				err = v.EachAbove(in.Area, add)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
+	var areas map[dfs.Ino]bool
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		areas, err = query.AreasAround(v, req.Unflushed)
+		return err
 	})
 	if err == nil {
 		k.term.Leases.NoteFlushedPartly(dfs.SessionID(req.Session), req.FlushedPartly, areas)

@@ -338,3 +338,31 @@ func TestAgingStopsAtTheFullestServer(t *testing.T) {
 		c.lieIn("/hot/f", dfs.DefaultLayout)
 	})
 }
+
+func TestFirstSnapshotOfAFolderWaitsForNoWriteOutside(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Reserve: 1}, func(t *testing.T, c *Cluster) {
+		hdd := c.Disk(c.AddChunkServerOf("hdd"))
+		hdd.SetCapacity(16 << 20)
+		c.WaitHealthy()
+		u, data := user{t, "u", c.Client()}, content(1, 18<<20)
+		own, above := u.mkdir(dfs.RootIno, "own"), u.mkdir(dfs.RootIno, "above")
+		cold := u.mkdir(above, "cold")
+		u.givesPolicy(cold, "copies=1,on=1")
+		u.writeFile("/own/f", data[:100])
+		u.writeFile("/above/cold/f", nil)
+		f := u.open(u.find(cold, "f"), 2)
+		defer f.Release()
+		c.ok(errorOf(f.Write(t.Context(), data, 0)))
+		time.Sleep(15 * time.Second)
+
+		c.folderSnapshot(own, "first")
+		u.reads("/own/.dfs-snapshots/first/f", data[:100])
+		if err := c.tryQuota(above); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("a subvolume around the waiting bytes: %v", err)
+		}
+		hdd.SetCapacity(1 << 30)
+		time.Sleep(20 * time.Second)
+		c.ok(f.Fsync(t.Context(), true))
+		c.readAll(map[string][]byte{"/above/cold/f": data})
+	})
+}
