@@ -40,7 +40,7 @@ func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
 		if in.ino.InSnapshot() && f.version != 0 && attr.Change != f.version {
 			return 0, dfs.ESTALE // another snapshot has the slot of the removed one
 		}
-		f.readAhead(off, len(p)) // first, or it would fetch what later reads have got meanwhile
+		f.readAhead(off, len(p), attr.Size) // first, or it would fetch what later reads have got meanwhile
 		n, err := in.read(ctx, p, off, viewNow)
 		if errors.Is(err, errUncertain) {
 			continue

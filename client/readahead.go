@@ -7,10 +7,10 @@ import (
 )
 
 // readAhead fetches what the program will read next.
-func (f *File) readAhead(off int64, n int) {
+func (f *File) readAhead(off int64, n int, size uint64) {
 	in := f.in
 	fs := in.fs
-	from, advised := fs.fetcher.Advise(&f.ahead, off, n)
+	from, advised := fs.fetcher.Advise(&f.ahead, off, n, int64(size))
 	if from >= advised {
 		return
 	}

@@ -22,6 +22,7 @@ const (
 	waitDelays    = 3           // and as so many delays at most: one stall of a busy machine says nothing about the window
 	delayRise     = 256         // fetches until the delay has followed slower servers
 	readerIdle    = time.Second // then a reader leaves its part of the cache to the others
+	debtMax       = 4 << 20     // and as much credit: the next program may read in another way
 )
 
 // recent is a sum over the last horizon, about.
@@ -43,6 +44,7 @@ type flow struct {
 	delay atomic.Int64 // nanoseconds of the fastest records
 	cover atomic.Int64 // nanoseconds that reads have lately waited
 	count atomic.Int64 // of readers
+	debt  atomic.Int64 // the sum of predict.ReadAhead.Debt of the files that were closed lately
 
 	mu      sync.Mutex
 	arrived recent                // bytes
@@ -114,12 +116,13 @@ type Reader struct {
 	joined time.Time
 }
 
-// Advise takes over a read, and returns what to fetch ahead. All readers together get less than half of the cache: the bytes that
+// Advise takes over a read in a file of some size, and returns what to fetch ahead. All readers together get less than half of the cache: the bytes that
 // they have just read stay there too, and must not push out those that they have not.
-func (fr *Fetcher) Advise(r *Reader, off int64, n int) (from, to int64) {
+func (fr *Fetcher) Advise(r *Reader, off int64, n int, size int64) (from, to int64) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.places.Size, r.places.Wary = size, fr.flow.debt.Load() > 0
 	need := r.read.add(n, now, min(fr.flow.horizon(), time.Duration(fr.flow.cover.Load())))
 	from, to = r.places.Advise(off, n, need, fr.cfg.CacheBytes*7/16/max(fr.flow.count.Load(), 1))
 	if from < to && now.Sub(r.joined) >= readerIdle/4 {
@@ -139,6 +142,10 @@ func (r *Reader) Stopped(at, to int64) {
 // Forget notes that a reader's file is closed.
 func (fr *Fetcher) Forget(r *Reader) {
 	f := &fr.flow
+	r.mu.Lock()
+	debt := r.places.Debt()
+	r.mu.Unlock()
+	f.debt.Store(min(max(f.debt.Load()+debt, -debtMax), debtMax)) // a lost update only changes advice
 	if f.count.Load() == 0 {
 		return
 	}

@@ -85,6 +85,28 @@ func TestReadAheadOfManyFilesFitsTheCache(t *testing.T) {
 	})
 }
 
+func TestShortRunsFetchLittleMoreThanTheirBytes(t *testing.T) {
+	shape{model: ssd, servers: 3, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
+		const runs, steps, apart = 60, 3, 3 * mib
+		inos, _ := r.write(1, runs*apart)
+		random := func(i int64) int64 { return i/steps*17%runs*apart + i%steps*step }
+		for what, program := range map[string]func(*client.FS, int){
+			"at random": func(fs *client.FS, _ int) { r.visit(fs, inos[0], runs*steps, step, random) },
+			"in strides": func(fs *client.FS, _ int) {
+				r.visit(fs, inos[0], runs*steps, step, func(i int64) int64 { return i/steps*6*step + i%steps*step })
+			},
+			"each after an open": func(fs *client.FS, _ int) {
+				for run := range int64(runs) {
+					r.visit(fs, inos[0], steps, step, func(i int64) int64 { return random(run*steps + i) })
+				}
+			},
+		} {
+			x := r.measure(1, runs*steps*step, program)
+			r.atMost("bytes fetched for a byte, "+what, float64(x.FetchedBytes)/x.bytes, 1.3)
+		}
+	})
+}
+
 func TestColdRecordOfFragmentsTakesOneSeek(t *testing.T) {
 	shape{model: hdd, servers: 6, disks: 1, policy: "ec=4+2"}.run(t, func(r *rig) {
 		inos, _ := r.write(1, 8*mib)

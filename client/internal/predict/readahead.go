@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"slices"
 
 	"dfs"
@@ -15,11 +16,18 @@ const (
 	aheadBatch  = 4 << 20   // are fetched together, or half of the window
 	aheadJitter = 2 << 20   // the kernel's own read-ahead comes out of order
 	aheadPlaces = 16        // in one open file, as threads read a mapped model
+	aheadEarns  = 6         // bytes that a program must read for each byte that was fetched in vain
+	aheadWary   = 8         // until it has, a window is this part of what was read at its place
 )
 
-// ReadAhead notices that a program reads a file from front to back, also at several places in turn.
+// ReadAhead notices that a program reads a file from front to back, also at several places in turn. The start of a
+// stream looks like a short run. So each place gets a window on trust, but only while earlier windows were mostly read.
 type ReadAhead struct {
-	places []aheadPlace // the last one that was read comes first
+	Size int64 // of the file; 0: unknown
+	Wary bool  // the windows of other files were not read
+
+	read, wasted int64        // bytes of all reads; bytes that were fetched for forgotten places, and not read
+	places       []aheadPlace // the last one that was read comes first
 }
 
 type aheadPlace struct {
@@ -27,6 +35,41 @@ type aheadPlace struct {
 	next   int64 // where the next read should begin
 	window int64 // 0: the program has only jumped here
 	upto   int64 // end of what is fetched or being fetched
+	read   int64 // bytes
+	unread int64 // bytes that were fetched ahead
+
+	first, last int64 // ReadAhead.read after its first and last read
+}
+
+// skipped returns the fetched bytes that the program has passed, beyond those whose reads may merely be late.
+func (p aheadPlace) skipped() int64 { return max(p.unread-max(p.upto-p.next, 0)-aheadJitter/2, 0) }
+
+// Debt returns how many more bytes were fetched in vain than the reads have earned, if the program reads no more.
+func (ra *ReadAhead) Debt() int64 { return ra.debt(ra.read) }
+
+// debt counts the places as left that have had no read after some time, by the clock of ReadAhead.read.
+func (ra *ReadAhead) debt(after int64) int64 {
+	sum := ra.wasted - ra.read/aheadEarns
+	for _, p := range ra.places {
+		if p.last <= after {
+			sum += p.unread
+		} else {
+			sum += p.skipped()
+		}
+	}
+	return sum
+}
+
+// reach returns how much of its window a place may fetch. Places that were read since it began belong to other threads, which may
+// only be waiting for a disk.
+func (ra *ReadAhead) reach(p aheadPlace, n int64) int64 {
+	switch {
+	case ra.debt(p.first) <= 0 && (!ra.Wary || ra.read > aheadBatch):
+		return p.window
+	case p.skipped() > 0 || p.read/aheadWary < n: // less than a read would only split its request
+		return 0
+	}
+	return min(p.window, p.read/aheadWary)
 }
 
 // continues reports whether a read belongs to the place.
@@ -43,8 +86,11 @@ func (ra *ReadAhead) Advise(off int64, n int, need, limit int64) (from, to int64
 	}
 	end := off + int64(n)
 	i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.continues(off) })
-	if i < 0 {
-		ra.places = slices.Insert(ra.places[:min(len(ra.places), aheadPlaces-1)], 0, aheadPlace{start: off, next: end, upto: end})
+	if ra.read += int64(n); i < 0 {
+		if len(ra.places) == aheadPlaces {
+			ra.wasted += ra.places[aheadPlaces-1].unread
+		}
+		ra.places = slices.Insert(ra.places[:min(len(ra.places), aheadPlaces-1)], 0, aheadPlace{start: off, next: end, upto: end, read: int64(n), first: ra.read, last: ra.read})
 		return 0, 0
 	}
 	p, turns := ra.places[i], int64(1)
@@ -53,19 +99,22 @@ func (ra *ReadAhead) Advise(off int64, n int, need, limit int64) (from, to int64
 			turns++
 		}
 	}
-	p.next = max(p.next, end)
+	p.next, p.read, p.last = max(p.next, end), p.read+int64(n), ra.read
+	p.unread -= min(p.unread, max(min(end, p.upto)-off, 0))
 	need = min(need/turns, int64(aheadWaste*float64(p.next-p.start)))
 	p.window = min(max(2*p.window, aheadMin, int64(n)), max(aheadBytes, need), limit/turns)
-	if from, to = max(p.upto, p.next), p.next+p.window; p.window >= 2*dfs.RecordBytes {
+	reach := ra.reach(p, int64(n))
+	if from, to = max(p.upto, p.next), p.next+reach; reach >= 2*dfs.RecordBytes {
 		to -= to % dfs.RecordBytes // else a record would take two requests
 	}
-	if to-from >= min(p.window/2, aheadBatch) {
+	if from < to && to-from >= min(reach/2, aheadBatch) {
 		for _, other := range ra.places { // another thread has read on from there
 			if other.window > 0 && other.start > off {
 				to = min(to, max(other.start, from))
 			}
 		}
-		p.upto = to
+		to = max(min(to, cmp.Or(ra.Size, to)), from)
+		p.upto, p.unread = to, p.unread+to-from
 	} else {
 		from, to = 0, 0 // far enough ahead
 	}
@@ -77,7 +126,8 @@ func (ra *ReadAhead) Advise(off int64, n int, need, limit int64) (from, to int64
 // Stopped notes that the fetches for an advice up to to have ended early. The next read tries the rest again.
 func (ra *ReadAhead) Stopped(at, to int64) {
 	if i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.upto == to }); i >= 0 {
-		ra.places[i].upto = at
+		p := &ra.places[i]
+		p.upto, p.unread = at, max(p.unread-(to-at), 0)
 	}
 }
 

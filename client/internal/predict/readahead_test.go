@@ -37,3 +37,17 @@ func TestReadAheadEndsWhereAnotherThreadHasBegun(t *testing.T) {
 		t.Error("a thread that reads on gets no read-ahead")
 	}
 }
+
+func TestThreadThatWaitsCostsOthersNoReadAhead(t *testing.T) {
+	const apart, step = 1 << 30, 1 << 20
+	var both, alone ReadAhead
+	for off := int64(0); off < 16*step; off += step {
+		if off < 4*step {
+			both.Advise(apart+off, step, 0, 4*aheadBytes)
+		}
+		_, got := both.Advise(off, step, 0, 4*aheadBytes)
+		if _, want := alone.Advise(off, step, 0, 4*aheadBytes); got != want {
+			t.Fatalf("at %d: up to %d, want %d", off, got, want)
+		}
+	}
+}
