@@ -22,6 +22,7 @@ import (
 	"dfs/meta/lease"
 	"dfs/meta/mirrors"
 	"dfs/meta/objects"
+	"dfs/meta/opens"
 	"dfs/meta/query"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
@@ -67,6 +68,7 @@ type leadership struct {
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
+	opens    opens.Table // their inodes together
 	hosts    hostCounts
 	reaping  map[dfs.Ino]int // orphans that are being freed, by how many callers: no session can open them any more
 	suspects []dfs.Ino       // may be orphans that no session has open

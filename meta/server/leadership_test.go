@@ -110,7 +110,7 @@ func TestCreateOfAFileThatIsBeingFreedIsStale(t *testing.T) {
 	if dfs.Errno(out.Errno) != dfs.ESTALE || out.Attr != nil {
 		t.Errorf("answered %v", out)
 	}
-	if len(l.open[1].inodes) != 0 {
+	if l.open[1].inodes.Len() != 0 {
 		t.Errorf("open: %v", l.open[1].inodes)
 	}
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/lease"
+	"dfs/meta/opens"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -21,8 +21,7 @@ import (
 // openFiles is what a session has open. leadership.mu guards it, because the reaper needs the files of all sessions at
 // one moment.
 type openFiles struct {
-	inodes   map[dfs.Ino]struct{} // nil when the session is abandoned, and opens nothing any more
-	complete bool                 // the session has reported all of them to this leader
+	inodes *opens.Set // closed when the session is abandoned, and opens nothing any more
 
 	// restrict never changes. It is here, and not in session, because credOf runs inside reads of the store, which must
 	// not wait for lease.Table.mu.
@@ -40,7 +39,7 @@ func (l *leadership) register(id dfs.SessionID, restrict dfs.Restrictions, compl
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open[id] == nil {
-		l.open[id] = &openFiles{inodes: map[dfs.Ino]struct{}{}, complete: complete, restrict: restrict}
+		l.open[id] = &openFiles{inodes: l.opens.NewSet(complete), restrict: restrict}
 	}
 }
 
@@ -72,7 +71,7 @@ func (l *leadership) forget(id dfs.SessionID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.open[id]; f != nil {
-		l.suspectLocked(slices.Collect(maps.Keys(f.inodes)))
+		l.suspectLocked(f.inodes.Close())
 		l.hosts.move(f.host, "")
 		delete(l.open, id)
 	}
@@ -83,8 +82,7 @@ func (l *leadership) closeAll(id dfs.SessionID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.open[id]; f != nil {
-		l.suspectLocked(slices.Collect(maps.Keys(f.inodes)))
-		f.inodes, f.complete = nil, true
+		l.suspectLocked(f.inodes.Close())
 	}
 }
 
@@ -116,7 +114,7 @@ func (l *leadership) openCount(id dfs.SessionID) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.open[id]; f != nil {
-		return len(f.inodes)
+		return f.inodes.Len()
 	}
 	return 0
 }
@@ -152,11 +150,11 @@ func (l *leadership) opened(id dfs.SessionID, ino dfs.Ino) (before, ok bool) {
 	if _, late := l.reaping[lease.Present(ino)]; late {
 		return false, false
 	}
-	if f := l.open[id]; f != nil && f.inodes != nil {
-		if _, before = f.inodes[ino]; !before && len(f.inodes) >= opensMax {
+	if f := l.open[id]; f != nil {
+		if before = f.inodes.Has(ino); !before && f.inodes.Len() >= opensMax {
 			return false, false
 		}
-		f.inodes[ino] = struct{}{}
+		f.inodes.Add(ino)
 	}
 	return before, true
 }
@@ -165,7 +163,7 @@ func (l *leadership) released(id dfs.SessionID, ino dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.open[id]; f != nil {
-		delete(f.inodes, ino)
+		f.inodes.Remove(ino)
 	}
 }
 
@@ -175,23 +173,20 @@ func (l *leadership) reported(id dfs.SessionID, beat *metapb.HeartbeatRequest) (
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.open[id]
-	if f == nil || f.inodes == nil {
+	if f == nil || f.inodes.Closed() {
 		return true, nil // the session has just ended
 	}
-	if len(f.inodes)+len(beat.Open) > opensMax {
+	if f.inodes.Len()+len(beat.Open) > opensMax {
 		return false, status.Errorf(codes.ResourceExhausted, "the session has more than %d inodes open", opensMax)
 	}
 	for _, ino := range beat.Released {
-		delete(f.inodes, dfs.Ino(ino))
+		f.inodes.Remove(dfs.Ino(ino))
 		l.suspectLocked([]dfs.Ino{dfs.Ino(ino)})
 	}
-	if beat.OpenComplete && beat.LeaderTerm == l.term {
-		f.complete = true
-	}
 	for _, ino := range beat.Open {
-		f.inodes[dfs.Ino(ino)] = struct{}{}
+		f.inodes.Add(dfs.Ino(ino))
 	}
-	return f.complete, nil
+	return f.inodes.Reported(beat.OpenComplete && beat.LeaderTerm == l.term), nil
 }
 
 // claim returns those of the orphans that no session has open, and lets no session open them until done. It fails
@@ -199,18 +194,8 @@ func (l *leadership) reported(id dfs.SessionID, beat *metapb.HeartbeatRequest) (
 func (l *leadership) claim(orphans []dfs.Ino) (idle []dfs.Ino, done func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, f := range l.open {
-		if !f.complete {
-			return nil, nil, false
-		}
-		if len(f.inodes) == 0 {
-			continue
-		}
-		orphans = slices.DeleteFunc(orphans, func(i dfs.Ino) bool {
-			_, open := f.inodes[i]
-			_, inTrash := f.inodes[i.In(dfs.SlotTrash)]
-			return open || inTrash
-		})
+	if orphans, ok = l.opens.Idle(orphans); !ok {
+		return nil, nil, false
 	}
 	for _, ino := range orphans {
 		l.reaping[ino]++

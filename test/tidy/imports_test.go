@@ -74,6 +74,7 @@ var table = []row{
 	{"meta/quota", ". meta/query meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
 	{"meta/history", "internal/workfolder meta/keys . object meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
+	{"meta/opens", "."},
 	{"meta/aging", ". object meta meta/row proto/metapb"},
 	{"meta/classes", ". meta/query placement internal/turn object meta meta/aging meta/duty meta/repair meta/rewrite proto/adminpb internal/text"},
 	{"meta/rewrite", ". object meta/versions meta/guard meta/aging meta/errand proto/metapb rpc internal/text internal/redundancy meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
@@ -93,7 +94,7 @@ var table = []row{
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
 	{"meta/scrub", ". meta meta/group meta/guard meta/refill meta/replica meta/store rpc proto/adminpb proto/metapb internal/disk internal/health internal/turn internal/wait"},
-	{"meta/server", ". proto/mirrorpb internal/evicted internal/nonce object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
+	{"meta/server", "meta/opens . proto/mirrorpb internal/evicted internal/nonce object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn internal/order"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
