@@ -87,10 +87,13 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		same, byID := from.bucket.name == b.name && from.key == *in.Key, strings.Contains(*in.CopySource, "?versionId=")
-		if same && r.header("X-Amz-Storage-Class") == object.Standard && r.hasMoved(from) {
-			same = false // a new file brings the bytes back from their class
+		var home dfs.Layout
+		if same && r.header("X-Amz-Storage-Class") == object.Standard {
+			if home, err = r.homeOf(from); err != nil {
+				return err
+			}
 		}
-		if same && !byID && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
+		if same && !byID && home == 0 && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
@@ -115,7 +118,9 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			o, err = b.Relabel(r.ctx, &own, digest, from.Object)
 		}
 		if !stays || from.Version != 0 && errors.Is(err, dfs.EACCES) { // a new version needs only the folder
-			o, err = b.Join(r.ctx, t, digest, from.Range(0, t.Size))
+			o, err = r.join(t, digest, from, same && !from.Old)
+		} else if err == nil && home != 0 {
+			err = r.bringBack(o, home)
 		}
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)
@@ -127,6 +132,21 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		return err
 	})
 	return out, err
+}
+
+// join makes a copy as a new file. One onto itself must undo no write and no removal that comes meanwhile.
+func (r *request) join(t objects.Target, digest object.Digest, from original, ontoItself bool) (*objects.Object, error) {
+	if !ontoItself {
+		return r.bucket.Join(r.ctx, t, digest, from.Range(0, t.Size))
+	} else if err := t.If.Check(&from.Attr, from.Digest); err != nil {
+		return nil, err
+	}
+	t.If.Match = from.ETag()
+	o, err := r.bucket.Join(r.ctx, t, digest, from.Range(0, t.Size))
+	if errors.Is(err, object.Unmet) {
+		err = dfs.ESTALE
+	}
+	return o, err
 }
 
 func (*calls) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInput) (out s3response.CopyPartResult, _ error) {

@@ -74,7 +74,8 @@ type Gateway struct {
 	metrics   *metrics
 	active    atomic.Int64
 	documents *semaphore.Weighted
-	untrusted sync.Once // warns of a proxy that is not trusted
+	returns   *semaphore.Weighted // see returnsMax
+	untrusted sync.Once           // warns of a proxy that is not trusted
 
 	policies    memo[*metapb.Bucket, policy.Policy] // a changed bucket is another message
 	keyPolicies memo[*metapb.AccessKey, policy.Policy]
@@ -90,7 +91,7 @@ type Gateway struct {
 func Start(ctx context.Context, cfg Config) *Gateway {
 	cfg.Day = cmp.Or(cfg.Day, 24*time.Hour)
 	g := &Gateway{
-		cfg: cfg, documents: semaphore.NewWeighted(documentsBytes), id: rand.Text(), app: fiber.New(),
+		cfg: cfg, documents: semaphore.NewWeighted(documentsBytes), returns: semaphore.NewWeighted(returnsMax), id: rand.Text(), app: fiber.New(),
 		library: controllers.New(&calls{}, nil, nil, nil, nil, false, false, cfg.Domain, partsMax), unused: middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()},
 	}
 	g.server = &fasthttp.Server{

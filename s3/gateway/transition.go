@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/client/objects"
+	"dfs/internal/redundancy"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/s3/lifecycle"
@@ -41,18 +42,37 @@ func (r *request) classNames() classNames {
 	return names
 }
 
-// hasMoved reports whether an object has bytes in a storage class. The policy of a restored or cloned file is that of its bytes,
-// so its folder counts too.
-func (r *request) hasMoved(o original) bool {
-	if o.Stored == 0 || o.Stored != o.Attr.Layout {
-		return o.Stored != 0
+// homeOf returns the layout that STANDARD means for an object; 0 if it has that already. It is the folder's, unless the file has a
+// safer policy of its own. The policy of a restored or cloned file may be that of a storage class.
+func (r *request) homeOf(o original) (dfs.Layout, error) {
+	if o.Stored == 0 {
+		return 0, nil
 	}
 	place, err := o.bucket.Place(r.ctx, o.key, object.Condition{})
-	named := r.classNames().of(o.Stored) != object.Standard
-	if err != nil { // a new file fails too, and says why
-		return named
+	own, home := o.Attr.Layout, place.Layout
+	if errors.Is(err, dfs.EACCES) || err == nil && own.Parity() > home.Parity() && r.classNames().of(own) == object.Standard {
+		home, err = own, nil
 	}
-	return o.Stored != place.Layout && (named || o.Stored.Parity() <= place.Layout.Parity())
+	if o.Stored == home && own == home {
+		return 0, err
+	}
+	return home, err
+}
+
+// returnsMax bounds the objects that come back at once. Each takes 8 MiB.
+const returnsMax = 8
+
+// bringBack moves the bytes within their file, as a transition has. So it undoes no write, and programs keep the file open.
+func (r *request) bringBack(o *objects.Object, home dfs.Layout) error {
+	if err := r.returns.Acquire(r.ctx, 1); err != nil {
+		return err
+	}
+	defer r.returns.Release(1)
+	moved, err := r.cfg.Client.Convert(redundancy.KeepAll(r.ctx), o.Attr.Ino, home, nil)
+	if err == nil && moved.Left > 0 {
+		err = fmt.Errorf("%d bytes of %q are unreadable, or change too fast, and stay in their class", moved.Left, r.key)
+	}
+	return err
 }
 
 // checkClasses refuses rules with a storage class that the cluster lacks. It asks the leader, since the class may be new.

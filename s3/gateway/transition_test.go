@@ -173,10 +173,12 @@ func TestEditedObjectShowsItsClassAndComesBackWhole(t *testing.T) {
 	must(t, s.root.Put("box?lifecycle", rulesOf("<Prefix>other</Prefix>"+atOnce)))
 	f, err := s.tree.OpenFile("box/k", os.O_WRONLY, 0)
 	must(t, err)
-	must(t, errOf(f.Write([]byte("x"))), f.Close())
+	must(t, errOf(f.Write([]byte("x"))))
 	shows(t, s.root, "box", "StorageClass", "STANDARD_IA")
 	must(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", "box/k", "X-Amz-Storage-Class", "STANDARD", "X-Amz-Metadata-Directive", "REPLACE"))
 	shows(t, s.root, "box", "StorageClass", "STANDARD")
+	must(t, errOf(f.Write([]byte("y"))), f.Close())
+	has(t, s.root, "box/k", append([]byte("xy"), make([]byte, 128<<10-2)...))
 }
 
 func TestRenamedObjectMovesAndComesBackAfterARestore(t *testing.T) {
@@ -207,4 +209,26 @@ func TestLockedVersionLosesNoRedundancy(t *testing.T) {
 		s.root.Put("vault/z", data), s.root.Put("vault?lifecycle", rulesOf(atOnce)), s.sweepLater())
 	s.awaitMove("vault/z")
 	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD_IA")
+}
+
+// A file with hard links gets a new one, which takes long if its bytes have another layout.
+func TestCopyOntoItselfUndoesNoWrite(t *testing.T) {
+	t.Parallel()
+	s, newer := newSite(t, Config{}), []byte("newer")
+	one, _ := dfs.Copies(1)
+	for i := range 6 {
+		key := fmt.Sprint("box/", i)
+		must(t, s.root.Put(key, make([]byte, 4<<20)))
+		ino := s.attr(key).Ino
+		must(t, errOf(s.cfg.Client.Convert(t.Context(), ino, one, nil)))
+		if i%2 == 0 {
+			must(t, errOf(s.cfg.Client.Link(t.Context(), dfs.Cred{}, ino, dfs.RootIno, fmt.Sprint(i))))
+		}
+		copied := make(chan error)
+		go func() {
+			copied <- s.root.Put(key, nil, "X-Amz-Copy-Source", key, "X-Amz-Storage-Class", "STANDARD", "X-Amz-Metadata-Directive", "REPLACE")
+		}()
+		must(t, s.root.Put(key, newer), <-copied)
+		has(t, s.root, key, newer)
+	}
 }

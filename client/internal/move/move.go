@@ -116,7 +116,7 @@ func (m *pass) all(ctx context.Context, ino dfs.Ino) error {
 					return err
 				}
 			}
-			run, length = append(run, dfs.FileExtent{Extent: e}), length+int(e.Len)
+			run, length = append(run, dfs.FileExtent{Ino: ino, Extent: e}), length+int(e.Len)
 		}
 	}
 	if err := flush(); err != nil {
