@@ -104,3 +104,15 @@ func TestRestoreOfABackupByRestic(t *testing.T) {
 		env+"install -d -m2770 -o7 old; setfacl -dm u:9:r old; touch old/k; getfacl old >was; "+failsWith(restore+"old", "has its S3 key")+"getfacl old | cmp - was",
 		env+failsWith(restore+"old --only app --exclude /app/db", "a path begins"))
 }
+
+func TestStalledImportWritesNothingAfterItsSuccessor(t *testing.T) {
+	t.Parallel()
+	must(t, buildMirror())
+	c := newCluster(t, options{masters: 1, masterArgs: []string{"--session-ttl=8s"}})
+	history{c, t, c.mount(t).dir}.run(0, "export S="+t.TempDir()+" DFS_MANIFEST="+t.TempDir()+`; head -c 16M /dev/urandom >$S/f
+		dfs import $S to --rate 1MiB 2>first & first=$!
+		until find to -size +2M | grep -q .; do kill -0 $first; sleep 0.1; done
+		job=$(cat /proc/$first/task/*/children); kill -STOP $job; trap 'kill -CONT $job || true' EXIT
+		head -c 16M /dev/urandom >$S/new; mv $S/new $S/f; dfs import $S to
+		kill -CONT $job; wait $first && exit 1; cat first; cmp $S/f to/f`)
+}

@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -64,7 +65,7 @@ func serve(verb string) error {
 	host, _ := os.Hostname() // for people
 	fs, err := client.Dial(ctx, client.Config{
 		Masters: job.Masters, Keys: keys, Host: host, Version: cli.Version(), OpTimeout: max(job.Timeout, time.Minute), Atime: client.NoAtime,
-		DirtyBytes: 32 << 20, CacheBytes: 16 << 20, MetadataBytes: 24 << 20, Clock: clock.Cheap(),
+		DirtyBytes: 32 << 20, CacheBytes: 16 << 20, MetadataBytes: 24 << 20, Clock: clock.Cheap(), OnSession: onlyOneSession(),
 	})
 	if err != nil {
 		return err
@@ -82,6 +83,18 @@ func serve(verb string) error {
 		err = errors.New("interrupted: the same command goes on from here")
 	}
 	return cmp.Or(err, fs.Close())
+}
+
+// onlyOneSession ends the process before it uses a second session. The lock on the target has ended with the first, and another
+// job may have finished the very files that this one has open. A job is safe against a kill at any moment.
+func onlyOneSession() func(dfs.SessionID) {
+	var had atomic.Bool
+	return func(dfs.SessionID) {
+		if had.Swap(true) {
+			fmt.Fprintln(os.Stderr, "this run was stalled or cut off, and has lost its lock on the target: the same command goes on from here")
+			os.Exit(cli.ExitError)
+		}
+	}
 }
 
 func restore(ctx context.Context, admin *adminclient.Client, fs *client.FS, job transfer.Job, tell func(transfer.Event)) error {
