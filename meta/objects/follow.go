@@ -3,6 +3,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/internal/workfolder"
 	"dfs/meta"
 	"dfs/meta/keys"
 	"dfs/object"
@@ -50,19 +52,58 @@ func (l *Leader) followLoop() {
 	for ctx := l.term.Context(); ctx.Err() == nil; {
 		select {
 		case <-l.moves:
-			l.follow(ctx)
+			l.follow(ctx, move{})
 			wait.For(ctx, followPause)
 		case <-ctx.Done():
 		}
 	}
 }
 
+// move is the paths of a rename. They tell where a folder went that has been removed since.
+type move struct{ from, to string }
+
+func (m move) apply(at string) string {
+	if rest, below := object.Below(m.from, at); below && m.from != "" {
+		return path.Join(m.to, rest)
+	}
+	return at
+}
+
+// Renamed follows a rename at once. If the folder were removed first, its keys and buckets would go to whoever has its old path by then.
+// An import that replaces a folder means just that.
+func (l *Leader) Renamed(ctx context.Context, op *meta.Rename) {
+	all, err := l.allRoots(ctx)
+	swaps := op.Flags&dfs.RenameExchange != 0
+	if err != nil || !all.names[op.Name] && !(swaps && all.names[op.NewName]) || workfolder.IsStaged(op.Parent, op.Name) {
+		return
+	}
+	var m move
+	err = l.group.Node().Frozen(func(v meta.View) error {
+		if moved, err := v.Lookup(dfs.Cred{Checked: true}, op.NewParent, op.NewName); err == nil && !moved.IsDir() && !swaps {
+			return nil // before the paths, which cost a scan of each folder above
+		}
+		from, err := keys.PathOf(v, op.Parent, "")
+		to, toErr := keys.PathOf(v, op.NewParent, path.Join(from, removedName))
+		m = move{path.Join(from, op.Name), path.Join(to, op.NewName)}
+		return cmp.Or(err, toErr)
+	})
+	if !all.ways[m.from] && swaps {
+		m = move{m.to, m.from}
+	}
+	if err == nil && all.ways[m.from] {
+		l.follow(ctx, m)
+	}
+}
+
+// removedName stands for the target folder of a rename, if the same request has removed that too.
+const removedName = ".dfs-removed"
+
 // follow updates the entries whose folders have moved. Requests are right without it, so it only logs a failure.
-func (l *Leader) follow(ctx context.Context) {
+func (l *Leader) follow(ctx context.Context, last move) {
 	var stale []meta.Entry
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
 		look := func(e meta.Entry) (bool, error) {
-			next, err := followed(v, e)
+			next, err := followed(v, e, last)
 			stale = append(stale, next...)
 			return true, err
 		}
@@ -73,7 +114,7 @@ func (l *Leader) follow(ctx context.Context) {
 			for _, e := range some {
 				if now, err := v.Entry(e.Table, e.Key); err != nil {
 					return nil, err
-				} else if next, err := followed(v.Within(0), now); err == nil {
+				} else if next, err := followed(v.Within(0), now, last); err == nil {
 					changes = append(changes, next...)
 				}
 			}
@@ -84,7 +125,7 @@ func (l *Leader) follow(ctx context.Context) {
 }
 
 // followed returns the next revision of an entry, if it needs one.
-func followed(v meta.View, e meta.Entry) (next []meta.Entry, err error) {
+func followed(v meta.View, e meta.Entry, last move) (next []meta.Entry, err error) {
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	var m proto.Message = key
 	if e.Table == meta.BucketTable {
@@ -99,7 +140,7 @@ func followed(v meta.View, e meta.Entry) (next []meta.Entry, err error) {
 		if folder == 0 {
 			return 0, was
 		}
-		now, pathErr := keys.PathOf(v, dfs.Ino(folder), string(was))
+		now, pathErr := keys.PathOf(v, dfs.Ino(folder), last.apply(string(was)))
 		there, walkErr := folderAt(v, now)
 		err, changed = cmp.Or(err, pathErr, walkErr), changed || now != string(was) || there != 0 && there != folder
 		return cmp.Or(there, folder), []byte(now)
@@ -130,7 +171,7 @@ func folderAt(v meta.View, path string) (uint64, error) {
 // followFirst is follow before the first page of a listing.
 func (l *Leader) followFirst(ctx context.Context, page *metapb.RegistryPage) {
 	if l != nil && page.From == 0 && l.isNewest() {
-		l.follow(ctx)
+		l.follow(ctx, move{})
 	}
 }
 

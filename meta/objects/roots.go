@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"path"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -22,7 +23,8 @@ type roots struct {
 type rootsAfter struct {
 	changes uint64
 	keys.Roots
-	following map[root]bool // those that follow their folder
+	following   map[root]bool   // those that follow their folder
+	ways, names map[string]bool // the paths and names of these, and of the folders above them
 
 	keysOf map[uint32][]membership // by user
 }
@@ -39,7 +41,7 @@ func (l *Leader) allRoots(ctx context.Context) (*rootsAfter, error) {
 	if known := l.roots.known.Load(); known != nil && known.changes == changes {
 		return known, nil
 	}
-	all := &rootsAfter{changes, keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, map[root]bool{}, map[uint32][]membership{}}
+	all := &rootsAfter{changes, keys.Roots{Paths: map[string]bool{}, Folders: map[uint64]bool{}}, map[root]bool{}, map[string]bool{}, map[string]bool{}, map[uint32][]membership{}}
 	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
 	for table, into := range map[uint32]proto.Message{meta.AccessKeyTable: key, meta.BucketTable: bucket} {
 		_, err := l.eachEntry(ctx, table, func(e meta.Entry) error {
@@ -50,6 +52,9 @@ func (l *Leader) allRoots(ctx context.Context) (*rootsAfter, error) {
 			for _, r := range [...]root{{key.Actor.GetFolder(), string(key.Actor.GetPath())}, {bucket.Folder, string(bucket.Path)}} {
 				if all.Paths[r.path], all.Folders[r.folder] = true, true; r.folder != 0 {
 					all.following[r] = true
+					for at := r.path; !all.ways[at]; at = path.Dir(at) {
+						all.ways[at], all.names[path.Base(at)] = true, true
+					}
 				}
 			}
 			return err

@@ -280,6 +280,8 @@ func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateR
 			} else if stays {
 				r.Errno = dfs.EBUSY
 			}
+		} else if is && r.Errno == dfs.OK {
+			l.objects.Renamed(l.ctx, op)
 		}
 		m.applied(i, r, out)
 	}

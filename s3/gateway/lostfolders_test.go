@@ -245,3 +245,13 @@ func TestPagesEndAmongHiddenVersionsAndNameNone(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyOfAMovedAndRemovedFolderGetsNoOtherTenant(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	ann := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "tenant")
+	must(t, ann.Put("own", nil))
+	must(t, s.tree.Rename("tenant", "left"), s.tree.Remove("left/own"), s.tree.Remove("left"))
+	must(t, s.tree.MkdirAll("tenant/own", 0o755), s.tree.WriteFile("tenant/own/k", []byte("secret"), 0o644))
+	refused(t, errOf(ann.Get("own/k")), "NoSuchBucket")
+}

@@ -79,7 +79,7 @@ var table = []row{
 	{"meta/classes", ". meta/query placement internal/turn object meta meta/aging meta/duty meta/repair meta/rewrite proto/adminpb internal/text"},
 	{"meta/rewrite", ". object meta/versions meta/guard meta/aging meta/errand proto/metapb rpc internal/text internal/redundancy meta/query meta/row meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/turn internal/wait internal/pace"},
 	{"meta/certs", ". meta/duty meta/guard auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
-	{"meta/objects", ". internal/access meta/row meta/keys meta/versions object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
+	{"meta/objects", ". internal/workfolder internal/access meta/row meta/keys meta/versions object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
 	{"meta/volumes", ". auth meta meta/area meta/certs meta/duty meta/group meta/history meta/lease meta/quota meta/repair meta/trees rpc proto/chunkpb proto/metapb proto/volumepb internal/input internal/wait"},
 	{"meta/delta", ". object meta meta/row proto/mirrorpb internal/access internal/exclude"},
 	{"meta/mirrors", ". object/policy meta/aging meta/keys auth object meta meta/certs meta/delta meta/duty meta/group meta/history meta/row meta/versions rpc proto/* internal/access internal/exclude internal/turn internal/wait internal/workfolder"},
