@@ -453,3 +453,20 @@ func TestRejoinAsksBeforeItOpensAFile(t *testing.T) {
 		})
 	}
 }
+
+func TestBucketOfTheTargetPassesToNoOtherFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		must(source.fs.MkdirAll(ctx, root, "/top/tenant", 0o755))
+		target.now(id)
+		target.publish("/top/tenant")
+		check(source.fs.Rmdir(ctx, root, dfs.Ino(source.top), "tenant"))
+		must(source.fs.MkdirAll(ctx, root, "/top/tenant", 0o755))
+		target.now(id)
+		store := objects.Start(target.fs)
+		defer store.Close()
+		if at := string(must(store.Named(ctx, "box")).Path); at == "/top/tenant" {
+			t.Error("the bucket serves the new folder")
+		}
+	})
+}

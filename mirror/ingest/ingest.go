@@ -153,11 +153,11 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 	if err := j.manifest.create(); err != nil {
 		return err
 	}
-	lock, err := j.claimTarget(ctx)
+	unlock, err := j.claimTarget(ctx)
 	if err != nil {
 		return err
 	}
-	defer lock.Unlock(ctx) // else it ends with the session
+	defer unlock()
 	if err := j.awaitMounts(ctx); err != nil {
 		return err
 	}

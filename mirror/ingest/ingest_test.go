@@ -63,7 +63,7 @@ func TestJobs(t *testing.T) {
 		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
 		"changesATypeLast": changesATypeLast, "deletesNothingForANameThatIsTaken": deletesNothingForANameThatIsTaken, "restoresForNoNewReader": restoresForNoNewReader,
 		"sparesWhatMovesMeanwhile": sparesWhatMovesMeanwhile, "fillsNoFolderOfAStranger": fillsNoFolderOfAStranger, "sparesWhatWasExcluded": sparesWhatWasExcluded,
-		"replacesARecreatedFolder": replacesARecreatedFolder, "dropsNoRule": dropsNoRule, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
+		"replacesARecreatedFolder": replacesARecreatedFolder, "dropsNoRule": dropsNoRule, "waitsForAnOverlappingJob": waitsForAnOverlappingJob, "fillsNoFolderThatWasOpen": fillsNoFolderThatWasOpen,
 		"standsInForAPrivateParent": standsInForAPrivateParent, "sparesWhatTheBackupNeverHad": sparesWhatTheBackupNeverHad,
 		"keepsALockedOutOwnerOut": keepsALockedOutOwnerOut, "sparesTheCopyOfALostMount": sparesTheCopyOfALostMount, "reusesNoFileThatWasOpen": reusesNoFileThatWasOpen,
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"dfs/client"
+	"dfs/internal/transfer"
 	"dfs/object"
 )
 
@@ -98,4 +100,23 @@ func sparesAnObjectThatMoves(r *rig) {
 	r.is(r.names(""), "[m todo]")
 	r.run()
 	r.is(r.names(""), "[done m]")
+}
+
+func waitsForAnOverlappingJob(r *rig) {
+	r.sh("touch f")
+	first, other := r.spec, r.c.Client()
+	first.Path = []byte(r.at("a/b"))
+	defer must(must(newJob(r.Context(), r.fs, first, r.listen())).claimTarget(r.Context()))()
+	for at, waits := range map[string]bool{"a": true, "a/b": true, "a/b/c": true, "a/beside": false} {
+		ctx, cancel := context.WithCancel(r.Context())
+		spec := r.spec
+		spec.Path = []byte(r.at(at))
+		err := Import(ctx, other, spec, func(e transfer.Event) {
+			if strings.HasPrefix(e.Note, "waiting for another") {
+				cancel()
+			}
+		})
+		r.is([]any{at, ctx.Err() != nil, err != nil}, []any{at, waits, waits})
+		cancel()
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -59,7 +60,7 @@ func NoticeLoss(ctx context.Context, admin *adminclient.Client, fs *client.FS, s
 }
 
 // claimTarget creates the target, and keeps other jobs out of it. They would take each other's temporary files.
-func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error) {
+func (j *job) claimTarget(ctx context.Context) (unlock func(), err error) {
 	for ; len(j.missing) > 0; j.missing = j.missing[1:] {
 		owner := dfs.Cred{UID: j.top.UID, GID: j.top.GID, Checked: true}
 		mode := uint32(0o755)
@@ -74,14 +75,44 @@ func (j *job) claimTarget(ctx context.Context) (lock *client.NameLock, err error
 			return nil, fmt.Errorf("create the target: %w", err)
 		}
 	}
-	name := fmt.Sprint("dfs-import-", uint64(j.top.Ino))
-	if lock, err = j.fs.LockName(ctx, name, dfs.LockAlone, false); errors.Is(err, dfs.EAGAIN) {
-		j.note("waiting for another import or restore into this folder, or for the session of a killed one to end: see 'dfs lock list'")
-		if lock, err = j.fs.LockName(ctx, name, dfs.LockAlone, true); err == nil {
-			j.top, err = j.fs.GetAttr(ctx, j.top.Ino)
+	return j.lockWay(ctx)
+}
+
+// lockWay locks the target, and shares the locks of the folders above it. So jobs exclude each other if one target contains the other.
+// All lock from the top down, so none waits in a circle.
+func (j *job) lockWay(ctx context.Context) (unlock func(), err error) {
+	way := []dfs.Ino{j.top.Ino}
+	for at := j.top; at.Ino != j.fs.Root() && len(way) < dfs.PathMax; way = append(way, at.Ino) {
+		if at, err = j.parentOf(ctx, at.Ino); err != nil {
+			return nil, fmt.Errorf("the folders above the target: %w", err)
 		}
 	}
-	return lock, err
+	var held []*client.NameLock
+	unlock = func() {
+		for _, lock := range held {
+			_ = lock.Unlock(ctx) // else it ends with the session
+		}
+	}
+	for i, dir := range slices.Backward(way) {
+		name, kind := fmt.Sprint("dfs-import-", uint64(dir)), dfs.LockShared
+		if i == 0 {
+			kind = dfs.LockAlone
+		}
+		lock, err := j.fs.LockName(ctx, name, kind, false)
+		if errors.Is(err, dfs.EAGAIN) {
+			j.note("waiting for another import or restore at, above or below this folder, or for the session of a killed one to end: see 'dfs lock list'")
+			lock, err = j.fs.LockName(ctx, name, kind, true)
+		}
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, lock)
+	}
+	if j.top, err = j.fs.GetAttr(ctx, j.top.Ino); err != nil {
+		unlock()
+	}
+	return unlock, err
 }
 
 // mountsWait is longer than a silent mount takes to count as crashed.
