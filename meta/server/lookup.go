@@ -466,7 +466,13 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 	}
 	out := listing(&list, extents, leases)
 	out.Attr = old
-	return out, nil
+	if len(req.Ahead) > 0 {
+		grant := func(inos []dfs.Ino) []*metapb.Lease {
+			return l.leases.GrantSpeculative(dfs.SessionID(req.Session), true, inos...)
+		}
+		err = l.history.ListAhead(ctx, history.Ahead{Folders: req.Ahead, Cred: s.credOf(req.Session, req.Cred), Extents: allExtents, Grant: grant}, out)
+	}
+	return out, err
 }
 
 // prefetchDir is ReadDir for a client that expects requests for the entries. It grants speculative leases.

@@ -5890,10 +5890,11 @@ type ReadDirRequest struct {
 	Cred   *Cred                  `protobuf:"bytes,5,opt,name=cred,proto3" json:"cred,omitempty"`
 	// A prefetch, for which the leader recalls no lease. The reply has no attributes of inodes on
 	// which other sessions have exclusive leases, and nothing when the folder is one of these.
-	Hint          bool   `protobuf:"varint,6,opt,name=hint,proto3" json:"hint,omitempty"`
-	PlusOptional  bool   `protobuf:"varint,7,opt,name=plus_optional,json=plusOptional,proto3" json:"plus_optional,omitempty"` // the client can do without some attributes, as a kernel can
-	Extents       bool   `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                               // with plus: with the extents of small files
-	Session       uint64 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                              // the session that gets leases; 0: none
+	Hint          bool     `protobuf:"varint,6,opt,name=hint,proto3" json:"hint,omitempty"`
+	PlusOptional  bool     `protobuf:"varint,7,opt,name=plus_optional,json=plusOptional,proto3" json:"plus_optional,omitempty"` // the client can do without some attributes, as a kernel can
+	Extents       bool     `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                               // with plus: with the extents of small files
+	Ahead         []uint64 `protobuf:"varint,9,rep,packed,name=ahead,proto3" json:"ahead,omitempty"`                            // in a snapshot: more of its folders, which the reply may list too
+	Session       uint64   `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                              // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5984,6 +5985,13 @@ func (x *ReadDirRequest) GetExtents() bool {
 	return false
 }
 
+func (x *ReadDirRequest) GetAhead() []uint64 {
+	if x != nil {
+		return x.Ahead
+	}
+	return nil
+}
+
 func (x *ReadDirRequest) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -5992,13 +6000,17 @@ func (x *ReadDirRequest) GetSession() uint64 {
 }
 
 type ReadDirReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
-	Entries       []*DirEntry            `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	End           bool                   `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
-	Parent        uint64                 `protobuf:"varint,4,opt,name=parent,proto3" json:"parent,omitempty"` // for ".."
-	Attr          *Attr                  `protobuf:"bytes,5,opt,name=attr,proto3" json:"attr,omitempty"`      // of the folder; only with hint, or in a snapshot
-	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Errno   uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
+	Entries []*DirEntry            `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	End     bool                   `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	Parent  uint64                 `protobuf:"varint,4,opt,name=parent,proto3" json:"parent,omitempty"` // for ".."
+	Attr    *Attr                  `protobuf:"bytes,5,opt,name=attr,proto3" json:"attr,omitempty"`      // of the folder; only with hint, or in a snapshot
+	// Whole folders, with attributes and extents. The attributes of a folder or subfolder in them are valid only while gates
+	// has today's version of that folder and all above it, and these are unchanged.
+	Ahead         []*ReadDirReply      `protobuf:"bytes,6,rep,name=ahead,proto3" json:"ahead,omitempty"`
+	Gates         []*ReadDirReply_Gate `protobuf:"bytes,7,rep,name=gates,proto3" json:"gates,omitempty"`
+	Leases        []*Lease             `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6064,6 +6076,20 @@ func (x *ReadDirReply) GetParent() uint64 {
 func (x *ReadDirReply) GetAttr() *Attr {
 	if x != nil {
 		return x.Attr
+	}
+	return nil
+}
+
+func (x *ReadDirReply) GetAhead() []*ReadDirReply {
+	if x != nil {
+		return x.Ahead
+	}
+	return nil
+}
+
+func (x *ReadDirReply) GetGates() []*ReadDirReply_Gate {
+	if x != nil {
+		return x.Gates
 	}
 	return nil
 }
@@ -9166,6 +9192,58 @@ func (x *MissedNames_Name) GetIno() uint64 {
 	return 0
 }
 
+type ReadDirReply_Gate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attr          *Attr                  `protobuf:"bytes,1,opt,name=attr,proto3" json:"attr,omitempty"`
+	Parent        uint64                 `protobuf:"varint,2,opt,name=parent,proto3" json:"parent,omitempty"` // 0: nothing above it counts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadDirReply_Gate) Reset() {
+	*x = ReadDirReply_Gate{}
+	mi := &file_meta_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadDirReply_Gate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadDirReply_Gate) ProtoMessage() {}
+
+func (x *ReadDirReply_Gate) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadDirReply_Gate.ProtoReflect.Descriptor instead.
+func (*ReadDirReply_Gate) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{72, 0}
+}
+
+func (x *ReadDirReply_Gate) GetAttr() *Attr {
+	if x != nil {
+		return x.Attr
+	}
+	return nil
+}
+
+func (x *ReadDirReply_Gate) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
 type RepairsReply_Source struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Fragment      uint32                 `protobuf:"varint,1,opt,name=fragment,proto3" json:"fragment,omitempty"`
@@ -9176,7 +9254,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9188,7 +9266,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9229,7 +9307,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9241,7 +9319,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9289,7 +9367,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[124]
+	mi := &file_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9301,7 +9379,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[124]
+	mi := &file_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9860,7 +9938,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"`\n" +
 	"\bNearFile\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
-	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\xf8\x01\n" +
+	"\aextents\x18\x02 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"\x8e\x02\n" +
 	"\x0eReadDirRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\x12\x14\n" +
@@ -9869,15 +9947,21 @@ const file_meta_proto_rawDesc = "" +
 	"\x04cred\x18\x05 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x12\n" +
 	"\x04hint\x18\x06 \x01(\bR\x04hint\x12#\n" +
 	"\rplus_optional\x18\a \x01(\bR\fplusOptional\x12\x18\n" +
-	"\aextents\x18\b \x01(\bR\aextents\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"\xd2\x01\n" +
+	"\aextents\x18\b \x01(\bR\aextents\x12\x14\n" +
+	"\x05ahead\x18\t \x03(\x04R\x05ahead\x12\x18\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\x80\x03\n" +
 	"\fReadDirReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12/\n" +
 	"\aentries\x18\x02 \x03(\v2\x15.dfs.meta.v1.DirEntryR\aentries\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\bR\x03end\x12\x16\n" +
 	"\x06parent\x18\x04 \x01(\x04R\x06parent\x12%\n" +
-	"\x04attr\x18\x05 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\xb2\x01\n" +
+	"\x04attr\x18\x05 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12/\n" +
+	"\x05ahead\x18\x06 \x03(\v2\x19.dfs.meta.v1.ReadDirReplyR\x05ahead\x124\n" +
+	"\x05gates\x18\a \x03(\v2\x1e.dfs.meta.v1.ReadDirReply.GateR\x05gates\x12*\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x1aE\n" +
+	"\x04Gate\x12%\n" +
+	"\x04attr\x18\x01 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x16\n" +
+	"\x06parent\x18\x02 \x01(\x04R\x06parent\"\xb2\x01\n" +
 	"\bDirEntry\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
@@ -10174,7 +10258,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
@@ -10300,10 +10384,11 @@ var file_meta_proto_goTypes = []any{
 	(*Activity_Row)(nil),           // 121: dfs.meta.v1.Activity.Row
 	(*Activity_Operation)(nil),     // 122: dfs.meta.v1.Activity.Operation
 	(*MissedNames_Name)(nil),       // 123: dfs.meta.v1.MissedNames.Name
-	nil,                            // 124: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 125: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 126: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 127: dfs.meta.v1.RepairsReply.Reclaim
+	(*ReadDirReply_Gate)(nil),      // 124: dfs.meta.v1.ReadDirReply.Gate
+	nil,                            // 125: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 126: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 127: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 128: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -10390,112 +10475,115 @@ var file_meta_proto_depIdxs = []int32{
 	5,   // 81: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
 	76,  // 82: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
 	4,   // 83: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 84: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 85: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 86: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 87: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 88: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 89: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	54,  // 90: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 91: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	54,  // 92: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	93,  // 93: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	95,  // 94: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	124, // 95: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	93,  // 96: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	106, // 97: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	108, // 98: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	112, // 99: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	126, // 100: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	127, // 101: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 102: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 103: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 104: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	108, // 105: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	125, // 106: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	125, // 107: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	108, // 108: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 109: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 110: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 111: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	38,  // 112: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 113: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 114: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 115: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	62,  // 116: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	64,  // 117: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	67,  // 118: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	69,  // 119: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	71,  // 120: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	74,  // 121: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	77,  // 122: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	79,  // 123: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	81,  // 124: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	91,  // 125: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	85,  // 126: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	87,  // 127: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	89,  // 128: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	83,  // 129: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 130: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 131: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 132: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 133: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	96,  // 134: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	98,  // 135: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	100, // 136: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	102, // 137: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	103, // 138: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	105, // 139: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	109, // 140: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	111, // 141: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 142: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	117, // 143: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	119, // 144: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	114, // 145: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	115, // 146: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 147: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 148: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	37,  // 149: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	39,  // 150: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 151: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 152: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	65,  // 153: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	63,  // 154: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	65,  // 155: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	68,  // 156: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	70,  // 157: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	72,  // 158: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	75,  // 159: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	78,  // 160: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	80,  // 161: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	82,  // 162: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	92,  // 163: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	86,  // 164: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	88,  // 165: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	90,  // 166: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	84,  // 167: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 168: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 169: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 170: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 171: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	97,  // 172: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	99,  // 173: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	101, // 174: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	94,  // 175: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	104, // 176: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	107, // 177: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	110, // 178: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	113, // 179: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 180: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	118, // 181: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	120, // 182: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	116, // 183: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	116, // 184: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	147, // [147:185] is the sub-list for method output_type
-	109, // [109:147] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	75,  // 84: dfs.meta.v1.ReadDirReply.ahead:type_name -> dfs.meta.v1.ReadDirReply
+	124, // 85: dfs.meta.v1.ReadDirReply.gates:type_name -> dfs.meta.v1.ReadDirReply.Gate
+	9,   // 86: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 87: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 88: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 89: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 90: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 91: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	54,  // 92: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 93: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	54,  // 94: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	93,  // 95: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	95,  // 96: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	125, // 97: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	93,  // 98: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	106, // 99: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	108, // 100: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	112, // 101: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	127, // 102: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	128, // 103: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 104: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 105: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 106: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	4,   // 107: dfs.meta.v1.ReadDirReply.Gate.attr:type_name -> dfs.meta.v1.Attr
+	108, // 108: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	126, // 109: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	126, // 110: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	108, // 111: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 112: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 113: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 114: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	38,  // 115: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 116: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 117: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 118: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	62,  // 119: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	64,  // 120: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	67,  // 121: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	69,  // 122: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	71,  // 123: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	74,  // 124: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	77,  // 125: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	79,  // 126: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	81,  // 127: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	91,  // 128: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	85,  // 129: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	87,  // 130: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	89,  // 131: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	83,  // 132: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 133: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 134: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 135: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 136: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	96,  // 137: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	98,  // 138: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	100, // 139: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	102, // 140: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	103, // 141: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	105, // 142: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	109, // 143: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	111, // 144: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 145: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	117, // 146: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	119, // 147: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	114, // 148: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	115, // 149: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 150: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 151: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	37,  // 152: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	39,  // 153: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 154: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 155: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	65,  // 156: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	63,  // 157: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	65,  // 158: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	68,  // 159: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	70,  // 160: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	72,  // 161: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	75,  // 162: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	78,  // 163: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	80,  // 164: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	82,  // 165: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	92,  // 166: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	86,  // 167: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	88,  // 168: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	90,  // 169: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	84,  // 170: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 171: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 172: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 173: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 174: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	97,  // 175: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	99,  // 176: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	101, // 177: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	94,  // 178: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	104, // 179: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	107, // 180: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	110, // 181: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	113, // 182: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 183: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	118, // 184: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	120, // 185: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	116, // 186: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	116, // 187: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	150, // [150:188] is the sub-list for method output_type
+	112, // [112:150] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -10532,7 +10620,7 @@ func file_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   125,
+			NumMessages:   126,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -165,3 +165,77 @@ func TestListingASmallFolderOfASnapshotTakesOneCall(t *testing.T) {
 		}
 	})
 }
+
+func TestTreeOfSmallFoldersInASnapshotTakesFewCalls(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const folders, files = 200, 800
+		c.dataSet(t, folders, files)
+		c.folderSnapshot(dfs.RootIno, "s")
+		for _, program := range []string{"tar", "cat"} {
+			u := user{t, program, c.Client()}
+			u.fs.SetInvalidator(&attrCache{})
+			time.Sleep(3 * time.Second)
+			top := u.find(u.find(u.find(dfs.RootIno, "set"), dfs.SnapshotsLongName), "s")
+			if program == "tar" {
+				u.list(top)
+			}
+			for d := range folders {
+				dir := u.find(top, fmt.Sprint(d))
+				u.want("getxattr", errorOf(u.fs.GetXattr(t.Context(), root, dir, dfs.XattrAccessACL)), dfs.ENODATA)
+				if program == "tar" {
+					u.pack(dir)
+				}
+				for i := d; i < files; i += folders {
+					u.contents(u.find(dir, fmt.Sprint(i)), numbered(i, 0, sampleBytes))
+				}
+			}
+			if t.Logf("%s: %d calls", program, u.fs.Stats().Asked); u.fs.Stats().Asked > files/10 {
+				t.Error("want 0.1 for each file at most")
+			}
+		}
+	})
+}
+
+func TestFoldersOfASnapshotThatWereListedAheadCloseAtOnce(t *testing.T) {
+	type tree struct{ private, set, dir, sub dfs.Ino }
+	closed := client.SetAttr{Mode: new(uint32(0o700))}
+	for name, change := range map[string]func(user, tree){
+		"chmod":       func(u user, at tree) { u.set(at.dir, closed) },
+		"chmod below": func(u user, at tree) { u.set(at.sub, closed) },
+		"chown":       func(u user, at tree) { u.set(at.dir, client.SetAttr{UID: new(uint32(7))}) },
+		"mv":          func(u user, at tree) { u.rename(at.set, "5", at.private, "5", 0) },
+		"mv above":    func(u user, at tree) { u.rename(dfs.RootIno, "set", at.private, "set", 0) },
+	} {
+		for _, by := range []string{"reader", "other"} {
+			t.Run(name+" by "+by, func(t *testing.T) {
+				inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+					dirs := c.dataSet(t, 6, 6)
+					u, maker, other := user{t, "reader", c.Client()}, user{t, "maker", c.Client()}, user{t, "other", c.Client()}
+					at := tree{maker.mkdir(dfs.RootIno, "private"), maker.find(dfs.RootIno, "set"), dirs[5], maker.mkdir(dirs[5], "sub")}
+					maker.set(at.private, closed)
+					c.ok(maker.fs.Close())
+					c.folderSnapshot(dfs.RootIno, "s")
+					u.fs.SetInvalidator(&attrCache{})
+					time.Sleep(time.Second) // until the session has attached, and gets leases
+					top := u.find(u.find(at.set, dfs.SnapshotsLongName), "s")
+					u.list(top)
+					u.list(dirs[0].In(top.Slot()))
+					u.list(dirs[1].In(top.Slot()))
+					look := func(u user) string {
+						old := at.dir.In(top.Slot())
+						attr := u.attr(old)
+						list, err := u.fs.ReadDir(t.Context(), root, old, 0, 100, true)
+						return fmt.Sprint(attr, list, err, u.lookup(top, "5"), u.lookup(old, "sub"))
+					}
+					asked := u.fs.Stats().Asked
+					before := look(u)
+					is(u, "calls", u.fs.Stats().Asked-asked, 0)
+					change(map[string]user{"reader": u, "other": other}[by], at)
+					after := look(u)
+					is(u, "changed", after != before, true)
+					is(u, "the folder", after, look(other)) // which has no kernel, and so caches no snapshot
+				})
+			})
+		}
+	}
+}

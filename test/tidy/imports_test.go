@@ -72,7 +72,7 @@ var table = []row{
 	{"meta/duty", ". meta meta/row meta/group meta/lease meta/repair rpc proto/adminpb"},
 	{"meta/area", ". internal/redundancy meta/row meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta/query meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
-	{"meta/history", "internal/workfolder meta/keys . object meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
+	{"meta/history", "meta/row internal/workfolder meta/keys . object meta/query meta/purge meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". internal/redundancy meta/query meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/opens", "."},
 	{"meta/aging", ". object meta meta/row proto/metapb"},

@@ -6,7 +6,6 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
-	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -116,18 +115,14 @@ func (p *Follower) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.I
 
 // AskPage sends a request for entries, and caches their names and attributes as far as leases cover them.
 func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lease.RequestTime, *metapb.ReadDirReply, error) {
-	request := func(session uint64) *metapb.ReadDirRequest {
-		req.Session = session
-		return req
-	}
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
 	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.Old.BeginList(ctx, req)
 	// A full cache has no room for the neighbours by number, which a walk in the order of the listings would not use soon.
 	req.Extents = req.Extents || req.Plus && !folder.IsHidden() && p.crowded() && p.WantsExtents()
-	at, reply, err := queue.Query(ctx, p.Changes, about, metapb.MetaClient.ReadDir, request)
+	at, reply, err := p.Old.List(ctx, under, about, req)
 	if err == nil && lease.LacksChanges(p.Leases, reply.Entries) {
-		at, reply, err = queue.Query(ctx, p.Changes, lease.Anything, metapb.MetaClient.ReadDir, request)
+		at, reply, err = p.Old.List(ctx, under, lease.Anything, req)
 	}
 	if err != nil {
 		return at, nil, err

@@ -25,8 +25,8 @@ const (
 // Cache fills the table of leases with the files of snapshots: of the one that a client serves (see Serve), or of the last few
 // that programs of a mount have visited. One lease covers all files of a snapshot, so the leader keeps nothing for each.
 //
-// It has no folders, except for a moment (see entrance). Their permissions follow those of today, which change without a recall of
-// that lease.
+// The permissions of folders follow those of today, which change without a recall of that lease. So it has folders only for a
+// moment (see entrance), or under further leases (see tree).
 type Cache struct {
 	link    *session.Link
 	leases  *lease.Table
@@ -44,6 +44,7 @@ type Cache struct {
 	entrances []entrance // the same
 	folders   map[dfs.Ino]seenFolder
 	walks     walks
+	tree      tree
 }
 
 // visit is the snapshot that a slot has last shown. Subvolumes share slots.
@@ -180,6 +181,7 @@ func (c *Cache) mayAsk() bool {
 // Put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
 func (c *Cache) Put(under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
 	c.noteFolder(&attr)
+	c.noteSubfolder(under, at, &attr, nil)
 	if under == 0 || attr.IsDir() || c.Admit(&attr) != nil {
 		return
 	}
@@ -203,10 +205,20 @@ func (c *Cache) File(ino dfs.Ino) *lease.SnapshotFile {
 }
 
 // Drop forgets a file whose chunks are gone. The leader moves bytes without a recall.
-func (c *Cache) Drop(ino dfs.Ino) { c.leases.DropIn(c.leased(ino), ino) }
+func (c *Cache) Drop(ino dfs.Ino) {
+	c.leases.DropIn(c.leased(ino), ino)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ino.InSnapshot() && c.tree.held > 0 { // a listing would bring the old extents back
+		c.tree.shed(len(c.tree.due))
+	}
+}
 
 // Lookup is Lookup in a folder that the cache covers.
 func (c *Cache) Lookup(ctx context.Context, cred dfs.Cred, at lease.NameIn) (dfs.Attr, error) {
+	if attr, valid := c.lookupSubfolder(at); valid {
+		return attr, nil
+	}
 	lease := c.Begin(ctx, at.Parent)
 	f, known := c.leases.LookupIn(c.leased(at.Parent), at)
 	if !known && c.prefetch(ctx, cred, at.Parent) {
@@ -228,5 +240,8 @@ func (c *Cache) Lookup(ctx context.Context, cred dfs.Cred, at lease.NameIn) (dfs
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
 	c.Put(lease, at, attr, reply.Extents)
+	if attr.IsDir() && attr.Size <= smallFolder && !c.Serves(attr.Ino) {
+		c.foundSubfolder(at.Parent)
+	}
 	return attr, c.Admit(&attr)
 }

@@ -65,6 +65,9 @@ func (c *Cache) Attr(ino dfs.Ino, rules dfs.Rules) (attr dfs.Attr, known bool) {
 	if f := c.File(ino); f != nil {
 		return f.Attr, true
 	}
+	if f, valid := c.subfolder(ino); valid {
+		return f.attr, true
+	}
 	if ino.Slot() != dfs.SlotSnapshots {
 		return c.entrance(func(e entrance) bool { return e.attr.Ino == ino })
 	}

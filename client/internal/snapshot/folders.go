@@ -42,6 +42,9 @@ func (c *Cache) FolderXattrs(ino dfs.Ino) (attr dfs.Attr, known bool) {
 	if a := c.topAttr.Load(); a != nil && a.Ino == ino { // the kernel asks for the ACL of a mount's root at each path
 		return *a, c.Lease(ino) != 0
 	}
+	if f, valid := c.subfolder(ino); valid {
+		return f.attr, true
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f, known := c.folders[ino]

@@ -6,7 +6,6 @@ import (
 	"dfs"
 	"dfs/client/internal/lease"
 	"dfs/client/internal/predict"
-	"dfs/client/internal/session"
 	"dfs/internal/heuristic"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -40,21 +39,31 @@ type walk struct {
 	ended  bool
 }
 
-// missed counts an unknown name, and reports whether a page is due. No other is due until set.
-func (w *walks) missed(folder dfs.Ino) (walk, bool) {
+// missed counts an unknown name, and reports whether a page is due. No other is due until set. The page of a small folder
+// costs little more than the name.
+func (w *walks) missed(folder dfs.Ino, small bool) (walk, bool) {
 	s := &w.last[folder.Slot()%visitsMax]
 	if s.folder != folder {
 		*s = streak{folder: folder}
 	}
 	s.misses++
 	next, begun := w.pages[folder]
-	if next.ended || !begun && s.misses < walkFirst {
+	if next.ended || !begun && !small && s.misses < walkFirst {
 		return next, false
 	}
 	next.misses++
 	next.ended = !begun || next.misses >= walkNext
 	w.set(folder, next)
 	return next, next.ended
+}
+
+// foundSubfolder lets the unknown names of a folder count although those of its small subfolders come in between.
+func (c *Cache) foundSubfolder(parent dfs.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, begun := c.walks.pages[parent]; !begun {
+		c.walks.set(parent, walk{misses: walkNext - walkFirst + 1})
+	}
 }
 
 func (w *walks) set(folder dfs.Ino, next walk) {
@@ -82,7 +91,8 @@ func (c *Cache) BeginList(ctx context.Context, req *metapb.ReadDirRequest) uint6
 // prefetch counts an unknown name, and caches a page of its folder if that is due. It reports whether it has.
 func (c *Cache) prefetch(ctx context.Context, cred dfs.Cred, folder dfs.Ino) bool {
 	c.mu.Lock()
-	w, due := c.walks.missed(folder)
+	f := c.tree.folders[folder]
+	w, due := c.walks.missed(folder, f != nil && f.attr.Size <= smallFolder)
 	c.mu.Unlock()
 	if !due || !heuristic.Lists.On() {
 		return false
@@ -99,8 +109,8 @@ func (c *Cache) prefetch(ctx context.Context, cred dfs.Cred, folder dfs.Ino) boo
 	}
 	ctx, cancel := context.WithTimeout(ctx, predict.Patience)
 	defer cancel()
-	reply, err := session.Ask(ctx, c.link, metapb.MetaClient.ReadDir, func(session uint64) *metapb.ReadDirRequest {
-		return &metapb.ReadDirRequest{Session: session, Ino: uint64(folder), Cookie: w.cookie, Limit: pageEntries, Plus: true, Extents: true, Cred: rpc.CredToProto(cred)}
+	_, reply, err := c.List(ctx, under, lease.Subject{}, &metapb.ReadDirRequest{
+		Ino: uint64(folder), Cookie: w.cookie, Limit: pageEntries, Plus: true, Extents: true, Cred: rpc.CredToProto(cred),
 	})
 	for _, e := range reply.GetEntries() {
 		if w.cookie, w.listed = e.Cookie, w.listed+1; e.Attr != nil {
