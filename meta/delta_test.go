@@ -12,9 +12,11 @@ import (
 	"testing"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/exclude"
 	. "dfs/meta"
 	"dfs/meta/delta"
+	"dfs/meta/query"
 	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/mirrorpb"
@@ -130,6 +132,36 @@ func patched(t *testing.T, base, want map[string]copied, list []*mirrorpb.Change
 	return tree
 }
 
+// checkDiff wants the same from 'dfs snapshot diff' as from a full walk. It returns the rows that each has read.
+func (h *history) checkDiff(top dfs.Ino, from, to uint64) (rows, fullRows int) {
+	v := h.view()
+	v.Rows = countedRows{v.Rows, &rows}
+	old, oldErr := v.At(from).GetAttr(top)
+	now, err := v.At(to).GetAttr(top)
+	if err != nil || oldErr != nil {
+		return 0, 0
+	}
+	var got, want []query.Difference
+	fullErr := query.Compare(v.At(from), v.At(to), query.Difference{Old: &old, New: &now}, func(d query.Difference, same bool) error {
+		if !same || d.LeftOut {
+			want = append(want, d)
+		}
+		return nil
+	})
+	fullRows, rows = rows, 0
+	scout := func(step func() error) (query.Guide, error) {
+		return delta.Hints(v, delta.Key{Top: top, From: from, To: to}, step)
+	}
+	err = query.Changes(v.At(from), v.At(to), query.Difference{Old: &old, New: &now}, scout, func(d query.Difference) error {
+		got = append(got, d)
+		return nil
+	})
+	if err = errors.Join(err, fullErr); err != nil || !reflect.DeepEqual(got, want) {
+		h.t.Fatalf("diff of %d from %d to %d: %v\ngot  %v\nwant %v", top, from, to, err, got, want)
+	}
+	return rows, fullRows
+}
+
 // checkDelta compares two snapshots of a folder, and reports whether that had a guide.
 func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 	v, req := h.view(), &mirrorpb.DeltaRequest{Top: uint64(top), From: from, To: to, Content: true}
@@ -152,6 +184,7 @@ func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 	if got := patched(h.t, base, want, list); !reflect.DeepEqual(got, want) {
 		h.t.Fatalf("delta %v, guided: %v\n%v\nbase %v\ngot  %v\nwant %v", req, guided, list, base, got, want)
 	}
+	h.checkDiff(top, from, to)
 	return guided
 }
 
@@ -246,6 +279,14 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 		if t.Logf("%s: %d rows", what, rows); err != nil || len(list) != wantChanges || rows > mostRows {
 			t.Errorf("%s: %d changes from %d rows, want %d from at most %d: %v", what, len(list), rows, wantChanges, mostRows, err)
 		}
+		rows, full := h.checkDiff(dfs.RootIno, from, last)
+		most := 2 * mostRows
+		if what == "a move" || wantChanges > 100 { // a diff names all files of a moved folder
+			most = full * 5 / 4
+		}
+		if t.Logf("its diff: %d rows, and %d by a walk", rows, full); rows > most {
+			t.Errorf("want %d at most", most)
+		}
 	}
 	expect("nothing", 2, 50)
 	for i := range 10 {
@@ -256,6 +297,14 @@ func TestCostOfADeltaFollowsTheChange(t *testing.T) {
 		create(large, fmt.Sprint("new", i), dfs.TypeFile)
 	}
 	expect("ten names", 14, max(400, *deltaFiles/40))
+	for i := range 300 {
+		h.commit(FileCommit{Ino: files[i]}, 0, []int{1})
+	}
+	before := last
+	last = h.own(&PutSnapshot{Name: "many writes", By: "admin"}).Token
+	if rows, full := h.checkDiff(dfs.RootIno, before, last); rows > full/3 {
+		t.Errorf("a diff that gets its guide on the way reads %d rows, and a walk %d", rows, full)
+	}
 	h.try(&Rename{Parent: dfs.RootIno, Name: "large", NewParent: small, NewName: "moved"})
 	expect("a move", 7, 150)
 	one, _ := dfs.Copies(1)
@@ -295,4 +344,24 @@ func TestDeltaHasARenamedFolderOfUploads(t *testing.T) {
 	if err != nil || len(list) != 7 || slices.ContainsFunc(list[1:], func(c *mirrorpb.Change) bool { return c.Origin != mirrorpb.Change_NEW }) {
 		t.Errorf("want two new folders and a file: %v, %v", list, err)
 	}
+}
+
+// Only one name of an old file can stand for it. The guide leads to the copy, but not to the unchanged name.
+func TestGuidedDiffPairsHardLinksAsAWalkDoes(t *testing.T) {
+	h := newHistory(t, 1)
+	h.bench = newBenchHash(t, row.HashName)
+	h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	first := dfs.Ino(h.do(&GrantIDs{Inodes: true}).Inodes.From)
+	fill := func(dir, file dfs.Ino) {
+		h.do(&Create{Parent: dfs.RootIno, Name: "d", Ino: dir, Mode: dfs.TypeDir | 0o755})
+		h.do(&Create{Parent: dir, Name: "f", Ino: file, Mode: dfs.TypeFile | 0o644})
+		h.do(&SetAttr{Ino: file, Mtime: &dfs.Time{Sec: 1}})
+	}
+	fill(first, first+1)
+	h.do(&Link{Ino: first + 1, Parent: dfs.RootIno, Name: "link"})
+	h.do(&SetXattr{Ino: first + 1, Name: access.ProtectionsXattr, Value: []byte{dfs.FlagImmutable}})
+	from := h.own(&PutSnapshot{Name: "before", By: "admin"}).Token
+	h.do(&Rename{Parent: dfs.RootIno, Name: "d", NewParent: dfs.RootIno, NewName: "aside"})
+	fill(first+2, first+3)
+	h.checkDiff(dfs.RootIno, from, h.own(&PutSnapshot{Name: "after", By: "admin"}).Token)
 }

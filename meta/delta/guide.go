@@ -64,7 +64,7 @@ func (s *scout) run() error {
 				if err == nil && born < s.older.SnapshotNumber {
 					err = step.fn(k[len(list):])
 				}
-				return true, err
+				return true, cmp.Or(err, s.stop())
 			})
 			if err != nil {
 				return err
@@ -144,7 +144,7 @@ func (s *scout) oldInode(k []byte) error {
 		}
 		return cmp.Or(s.newNames(in, gain-s.gained[ino]), s.reach(ino))
 	}
-	if parts, err := differences(s.from, s.to, was, in); parts == 0 {
+	if parts, err := differences(s.from, s.to, was, in); err != nil || parts == 0 && !s.anyChange {
 		return err
 	}
 	names, err := backlinksOf(s.to, in)

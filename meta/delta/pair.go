@@ -24,6 +24,7 @@ type Pair struct {
 	Unhinted bool // some inode lacks a backlink that meta.AddBacklinks would give it
 
 	stop       func() error
+	anyChange  bool // see Hints
 	scouted    bool
 	indexed    uint64 // row.Features.Indexed at that time
 	guide      guide  // nil: none

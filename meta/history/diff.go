@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/delta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
 	"dfs/meta/query"
@@ -50,11 +51,14 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
 			return duty.OrErrno(err, dfs.ENOENT)
 		}
-		return query.Compare(from, to, query.Difference{Old: old, New: now}, func(d query.Difference, same bool) error {
+		scout := func(step func() error) (query.Guide, error) {
+			return delta.Hints(v, delta.Key{Top: now.Ino, From: req.From, To: req.To}, step)
+		}
+		return query.Changes(from, to, query.Difference{Old: old, New: now}, scout, func(d query.Difference) error {
 			if d.LeftOut && !req.Plan {
 				unknown.Add(d.Path)
 			}
-			if same || stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
+			if d.LeftOut || stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
 				return nil
 			}
 			differs = true

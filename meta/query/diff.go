@@ -153,7 +153,11 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 	if top.folders() {
 		top.area = top.New.Area
 	}
-	err = eachEntry(from, top.Old, func(e *dfs.Entry) error {
+	each := eachEntry
+	if p.guides(&top) {
+		each = p.eachGuided
+	}
+	err = each(from, top.Old, func(e *dfs.Entry) error {
 		now, err := entry(to, top.New, e.Name)
 		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut {
@@ -161,7 +165,7 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 		}
 		return p.compare(from, to, Difference{Path: path.Join(top.Path, e.Name), Old: &e.Attr, New: now, area: top.area, LeftOut: leftOut}, fn)
 	})
-	if err == nil && from.Scope != nil && top.Old != nil && top.Old.IsDir() {
+	if err == nil && from.Scope != nil && !p.guides(&top) && top.Old != nil && top.Old.IsDir() {
 		err = eachAbsent(from, top.Old.Ino, func(e row.Dentry, purged bool) error {
 			if purged {
 				return nil
@@ -175,7 +179,7 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 	if err != nil {
 		return err
 	}
-	return eachEntry(to, top.New, func(e *dfs.Entry) error {
+	return each(to, top.New, func(e *dfs.Entry) error {
 		old, err := entry(from, top.Old, e.Name)
 		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut || old != nil {

@@ -12,6 +12,7 @@ import (
 // tell two equal files from two names of one file. The zero value is ready for use.
 type Pairs struct {
 	nowOf, oldOf map[dfs.Ino]dfs.Ino // only files with several names
+	guide        Guide               // nil: the walk meets all names
 }
 
 // Match reports whether the file at an Unchanged name can stand for the old one, and if so pairs them.
@@ -25,6 +26,11 @@ func (p *Pairs) Match(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 	if old.Ino != now.Ino {
 		if taken, err := pairsWithItself(from, to, old, now); taken || err != nil {
 			return false, err
+		}
+		if p.guide != nil && old.Nlink > 1 { // the result depends on its other names, which the guide may pass over
+			if is, err := to.InodeRow(old.Ino); is != nil || err != nil {
+				return false, cmp.Or(err, errOtherWay)
+			}
 		}
 	}
 	if old.Nlink > 1 || now.Nlink > 1 {
