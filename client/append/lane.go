@@ -11,15 +11,17 @@ import (
 // open chunk. All pieces take the first lane, with two exceptions:
 //
 //   - A stream leaves a lane that it would have to share, because the masters store consecutive records of a file as one row.
-//   - After turnBytes, large pieces leave a lane that is behind, while the cluster has idle disks.
+//   - After turnBytes, large pieces leave a lane that is behind, while the cluster has idle disks, or if it has too few
+//     disks for so many busy lanes.
 //
-// Lanes change only speed. Pieces may reach the disks in any order, and are committed in that of their file.
+// Lanes change only speed and the number of rows. Pieces may reach the disks in any order, and are committed in that of their file.
 
 // Bounds of lanes.
 const (
 	lanesMax    = 16       // of one layout
 	laneRate    = 16 << 20 // bytes a second that allow one more lane: on a slow link, each would seem to stall
 	sharedRate  = 64 << 20 // the same for lanes that share disks: hard disks would spend their time on seeks
+	idleRate    = 4 << 20  // the same for streams whose records do not queue
 	turnBytes   = 8 << 20  // shorter turns would cost more rows and seeks
 	behindBytes = 2 << 20  // in a lane that is behind
 )
@@ -97,10 +99,16 @@ func (a *Appender) laneLocked(p *Piece) *lane {
 		return q.lanes[0]
 	}
 	allowed := 1 + int(min(q.stored.rate()/laneRate, lanesMax-1))
+	worth := func() int { return min(allowed, max(a.spreadLocked(q.layout), int(q.stored.rate()/sharedRate))) }
 	switch {
 	case s.length > turnBytes && s.lane.lastLarge != s.lastLarge:
-		worth := max(a.spreadLocked(q.layout), int(q.stored.rate()/sharedRate))
-		a.switchLocked(s, min(allowed, worth), func(l *lane) bool { return l.lastLarge < s.lastLarge })
+		n := worth()
+		if s.lane.backlog() == 0 { // each record gets a sync of its own anyway, so another lane adds no seek
+			n = 1 + int(min(q.stored.rate()/idleRate, lanesMax-1))
+		}
+		a.switchLocked(s, n, func(l *lane) bool { return l.lastLarge < s.lastLarge })
+	case s.left <= 0 && s.lane.backlog() >= behindBytes && slices.Index(q.lanes, s.lane) >= worth():
+		a.switchLocked(s, worth(), func(*lane) bool { return true })
 	case s.left <= 0 && s.lane.backlog() >= behindBytes:
 		a.switchLocked(s, min(allowed, a.spreadLocked(q.layout)), func(l *lane) bool {
 			return l.backlog() == 0 || l.lastFile == p.file.ino && l.backlog() < s.lane.backlog()/2

@@ -1,6 +1,7 @@
 package drives
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -46,13 +47,46 @@ func TestStreamsInOneChunkTakeTurns(t *testing.T) {
 		const files, each = 4, 40
 		inos, _ := r.write(files, each*mib)
 		r.read(inos, each*mib)
-		rows := 0.0
-		_, err := r.Master(r.Leader()).Inspect(func(v meta.View) error {
-			return v.Rows.Scan(row.Key0(row.KindExtent), row.Key0(row.KindExtent+1), func(_, _ []byte) (bool, error) { rows++; return true, nil })
-		})
-		r.ok(err)
-		r.atMost("rows for a MiB", rows/(files*each), 0.6)
+		r.atMost("rows for a MiB", r.extentRows()/(files*each), 0.6)
 	})
+}
+
+// Downloads, say, are slower than the disk, so their records never queue.
+func TestSlowStreamsHaveChunksOfTheirOwnUntilTheDiskIsBusy(t *testing.T) {
+	shape{model: hdd, servers: 1, disks: 1, policy: "copies=1"}.run(t, func(r *rig) {
+		const first, slow, all = 10, 20, 60 // MiB of each file
+		r.measure(1, 0, func(fs *client.FS, _ int) {
+			var files [8]*client.File
+			for i := range files {
+				files[i], _ = r.create(fs, fmt.Sprint(i))
+				defer files[i].Release()
+			}
+			write := func(from, to int64, pause time.Duration) (rows, rate float64) {
+				before, began, size := r.extentRows(), time.Now(), float64(len(files))*float64(to-from)
+				for at := from; at < to; at++ {
+					for _, f := range files {
+						r.fill(f, 0, at*mib, (at+1)*mib)
+						time.Sleep(pause)
+					}
+				}
+				r.ok(fs.Sync(r.t.Context()))
+				return (r.extentRows() - before) / size, size / time.Since(began).Seconds()
+			}
+			write(0, first, 100*time.Millisecond)
+			rows, _ := write(first, slow, 100*time.Millisecond)
+			r.atMost("rows for a MiB", rows, 0.1)
+			_, rate := write(slow, all, 0)
+			r.atLeast("MiB/s at full speed", rate, 105)
+		})
+	})
+}
+
+func (r *rig) extentRows() (rows float64) {
+	_, err := r.Master(r.Leader()).Inspect(func(v meta.View) error {
+		return v.Rows.Scan(row.Key0(row.KindExtent), row.Key0(row.KindExtent+1), func(_, _ []byte) (bool, error) { rows++; return true, nil })
+	})
+	r.ok(err)
+	return rows
 }
 
 func TestLargeServersGetSeveralConnections(t *testing.T) {
