@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -128,7 +129,8 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		other[u.Path] = !u.Same
 	}
 	then, target := v.At(snapshot), place.Path()
-	return EachS3Root(v, func(r S3Root) error {
+	var stranded []string
+	err = EachS3Root(v, func(r S3Root) error {
 		kind, name, at := "S3 key", r.Name, path.Clean("/"+r.Path)
 		if r.Cred == nil {
 			kind = "users of the bucket"
@@ -142,6 +144,9 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		}
 		old, _ := v.Then(snapshot, meta.Target{Folder: dfs.RootIno, Top: "/", Below: at[1:]}) // either may be missing
 		now, _ := v.Walk(dfs.RootIno, at)
+		if now.IsDir() && liesIn(at, target) && lacksFolder(v, snapshot, place, at) {
+			stranded = append(stranded, name)
+		}
 		if old.IsDir() && old.Ino.Real() != now.Ino && r.cameLater(v, &s, old.Ino.Real()) {
 			p.addReader("the %s %q, whose folder was elsewhere then", kind, name)
 			return nil
@@ -158,6 +163,18 @@ func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Targ
 		}
 		return nil
 	})
+	if slices.Sort(stranded); len(stranded) > 0 { // they must not follow a renamed folder back: it may have been cleaned for them
+		p.Notes = append(p.Notes, fmt.Sprintf("the snapshot has no folder at the paths of %d S3 keys and buckets, such as %q, and they stay at those paths: if a folder was renamed, rename it back first, or add them again",
+			len(stranded), stranded[:min(len(stranded), readersMax)]))
+	}
+	return err
+}
+
+// lacksFolder reports whether a snapshot is known to have no folder for a path at or below a target.
+func lacksFolder(v meta.View, snapshot uint64, place meta.Target, at string) bool {
+	place.Below = strings.TrimPrefix(strings.TrimPrefix(at, place.Top), "/")
+	old, err := v.Then(snapshot, place)
+	return !old.IsDir() && !errors.Is(err, meta.ErrLeftOut)
 }
 
 // cameLater reports whether a key or bucket may have followed its folder to the path that another one had in a snapshot.

@@ -70,6 +70,7 @@ func TestBackupRestoredInPlaceGivesNewerGrantsNoOldFiles(t *testing.T) {
 	must(t, client.Put("web?policy", []byte(`{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::web/*"}]}`)))
 	h.run(0, env+failsWith("dfs backup restore $V/r box/top -y", "admits guests")+failsWith("dfs snapshot restore box/top --at s -y", "bucket .web., which is newer")+
 		"dfs auth token --path box/top/mount; "+refused("box/top/mount --only mount -y", "")+"test ! -e box/top/mount/f -a ! -e box/top/web/f")
+	h.run(0, "dfs snapshot create later; mv box/top/web box/top/moved; dfs snapshot restore box/top --at later -y --allow-new-readers 2>&1 | grep 'no folder at the paths of 1 S3.*web'")
 }
 
 // A round gives the mode 0 to what has its new name and its old contents.
