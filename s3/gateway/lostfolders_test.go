@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -254,4 +255,24 @@ func TestKeyOfAMovedAndRemovedFolderGetsNoOtherTenant(t *testing.T) {
 	must(t, s.tree.Rename("tenant", "left"), s.tree.Remove("left/own"), s.tree.Remove("left"))
 	must(t, s.tree.MkdirAll("tenant/own", 0o755), s.tree.WriteFile("tenant/own/k", []byte("secret"), 0o644))
 	refused(t, errOf(ann.Get("own/k")), "NoSuchBucket")
+}
+
+func TestKeyWorksWhileItsFolderMoves(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("text")
+	ann := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "home0")
+	must(t, ann.Put("own", nil), ann.Put("own/k", text))
+	moved := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 40 && err == nil; i++ {
+			err = errors.Join(s.tree.Rename(fmt.Sprint("home", i), fmt.Sprint("home", i+1)), s.tree.Sync())
+		}
+		moved <- err
+	}()
+	var err error
+	for len(moved) == 0 && err == nil {
+		err = errors.Join(errOf(ann.Get("own/k")), ann.Put("own/k", text))
+	}
+	must(t, <-moved, err)
 }

@@ -84,6 +84,8 @@ func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	}
 	if b.actor, b.member = b.entry.Owner, r.isMember(b.entry); b.member {
 		b.actor = r.caller.Actor
+	} else if r.followKey() {
+		return r.enter(name, owner)
 	}
 	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Folder: b.entry.Folder, Snapshot: b.snapshot, KeyMade: r.caller.GetMade(), Guest: !b.member})
 	b.policy, err = r.policyOf(b.entry)
@@ -271,4 +273,17 @@ func (r *request) find(b *bucket, w wish, bytes bool) (_ *objects.Object, err er
 		}
 	}
 	return nil, r.missing(b, &w, err)
+}
+
+// followKey reports whether the caller's folder has moved since its key was read. Its buckets have moved along.
+func (r *request) followKey() bool {
+	if r.caller == nil {
+		return false
+	}
+	k, _ := r.accessKey(r.caller.Id) // after a failure, the caller is a guest
+	moved := k != nil && k.Made == r.caller.Made && k.Secret == r.caller.Secret && !bytes.Equal(k.Actor.GetPath(), r.caller.Actor.GetPath())
+	if moved {
+		r.caller = k
+	}
+	return moved
 }
