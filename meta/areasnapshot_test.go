@@ -73,7 +73,14 @@ func (h *history) snapshotOfArea() {
 	if op.Area != 0 {
 		op.Path, _ = query.AreaPath(h.view(), op.Area)
 	}
-	out := func(area dfs.Ino) bool { return op.By == "" && h.areas.own[area] }
+	out := func(area dfs.Ino) bool {
+		own, set := h.areas.own[area]
+		if !set { // a restored folder has the schedule of its original
+			s, _ := h.view().Schedule(area)
+			own = s.Own
+		}
+		return op.By == "" && own
+	}
 	r := h.masters(op)
 	if r.Errno == dfs.ELOOP {
 		return

@@ -191,7 +191,11 @@ func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 // Each snapshot with its delta is each other one, in both directions.
 func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
 	guided := 0
-	for seed := range 4 * *keepingSeeds {
+	leftOut := []uint64{60, 86, 92, 154} // a name stays, and only one snapshot has its inode
+	for seed := range max(4**keepingSeeds, slices.Max(leftOut)+1) {
+		if seed >= 4**keepingSeeds && !slices.Contains(leftOut, seed) {
+			continue
+		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for step := range 900 {
@@ -203,7 +207,9 @@ func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
 				}
 				switch n := h.rng.IntN(200); {
 				case n == 0 && step > 600:
-					h.masters(&Purge{Ino: h.of(dfs.TypeFile)})
+					if h.masters(&Purge{Ino: h.of(dfs.TypeFile)}); h.areas != nil {
+						clear(h.areas.trimmed) // they still have the file
+					}
 					for s := range h.copies {
 						h.copies[s] = h.tree(h.view().At(s), h.areas.top(s), true)
 					}

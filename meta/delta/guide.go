@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
 	"dfs/meta/row"
 )
 
@@ -26,9 +27,10 @@ type scout struct {
 	*Pair
 	now, from, to, older, newer meta.View
 
-	marked  map[row.Backlink]bool
-	reached map[dfs.Ino]bool // folders to which the marks lead
-	gained  map[dfs.Ino]int  // names, less the lost ones, in the rows of a folder that the older snapshot has
+	mayCross bool // see query.MayHaveCrossings
+	marked   map[row.Backlink]bool
+	reached  map[dfs.Ino]bool // folders to which the marks lead
+	gained   map[dfs.Ino]int  // names, less the lost ones, in the rows of a folder that the older snapshot has
 }
 
 // newGuide returns nil if there can be none.
@@ -51,6 +53,9 @@ func (p *Pair) newGuide(now meta.View) (guide, error) {
 
 func (s *scout) run() error {
 	lists, err := s.indexes()
+	if err == nil && (s.from.Scope != nil || s.to.Scope != nil) {
+		s.mayCross, err = query.MayHaveCrossings(s.now)
+	}
 	if err != nil {
 		return err
 	}
@@ -130,12 +135,11 @@ func (s *scout) oldNames(k []byte) error {
 func (s *scout) oldInode(k []byte) error {
 	ino := dfs.Ino(row.Number(k, 0))
 	in, err := s.to.InodeRow(ino)
-	if in == nil {
+	was, wasErr := s.from.InodeRow(ino)
+	if err = cmp.Or(err, wasErr); err != nil || in == nil && was == nil {
 		return err
-	}
-	was, err := s.from.InodeRow(ino)
-	if was == nil {
-		return err
+	} else if in == nil || was == nil {
+		return s.crossed(cmp.Or(in, was))
 	}
 	if in.IsDir() {
 		gain := int(in.Size) - int(was.Size)
@@ -150,6 +154,22 @@ func (s *scout) oldInode(k []byte) error {
 	names, err := backlinksOf(s.to, in)
 	if err == nil && len(names) < int(in.Nlink) {
 		s.Unhinted, err = s.Unhinted || in.Nlink <= row.BacklinksMax, errUnguided
+	}
+	for _, n := range names {
+		err = cmp.Or(err, s.mark(n.Backlink), s.reach(n.Folder))
+	}
+	return err
+}
+
+// crossed follows a file that only one snapshot has, although its name may have stayed: it has joined or left another subvolume
+// by a hard link.
+func (s *scout) crossed(in *row.Inode) error {
+	if in.IsDir() || !s.mayCross {
+		return nil
+	}
+	names, err := backlinksOf(s.to, in)
+	if len(in.Backlinks) < int(in.Nlink) && in.Nlink > 1 {
+		return errUnguided
 	}
 	for _, n := range names {
 		err = cmp.Or(err, s.mark(n.Backlink), s.reach(n.Folder))
@@ -213,9 +233,14 @@ func (s *scout) leftOut() error {
 	return err
 }
 
-// reachArea is reach for a folder whose inode the snapshot may lack. It expects the folder where it was last.
+// reachArea is reach for a folder whose inode the snapshot may lack. It expects the folder where either snapshot has it, or where it was last.
 func (s *scout) reachArea(area dfs.Ino) error {
 	last, err := s.now.Latest(area)
+	for _, v := range []meta.View{s.from, s.to} {
+		if in, failure := inode(v, area); in != nil || failure != nil {
+			last.Inode, err = in, failure
+		}
+	}
 	if last.Inode == nil {
 		return err
 	}
