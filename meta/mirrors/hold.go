@@ -146,7 +146,7 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
 	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
 	if out.Created = snapshotOf(c, made); err == nil { // only now have the mounts written back their last chmod
-		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c.Kind, out) })
+		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c, out) })
 	}
 	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out.Created))
 }
@@ -219,7 +219,7 @@ func (l *Leader) look(ctx context.Context, c *mirrorpb.Copy, f folder, req *mirr
 				return m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id
 			}), ctx.Err)
 		}
-		err = cmp.Or(err, addGates(v, f.Ino, c.Kind, out))
+		err = cmp.Or(err, addGates(v, f.Ino, c, out))
 		for _, number := range req.Keep {
 			s, missing := v.Snapshot(number)
 			was := out.Promoted.GetState()

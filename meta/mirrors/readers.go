@@ -26,7 +26,7 @@ import (
 const gatesBytesMax = 64 << 10
 
 // addGates says whom a folder, and those above it, keep out.
-func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorpb.HoldReply) error {
+func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldReply) error {
 	top, err := v.Latest(folder)
 	if top.Inode == nil || err != nil {
 		return err
@@ -45,7 +45,7 @@ func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorp
 		then, failure := v.At(out.Created.Number).InodeRow(folder)
 		out.Private, err = then != nil && rootOnly(then.Attr), cmp.Or(err, meta.FailureOf(failure))
 	}
-	if out.ClosedAbove && kind == mirrorpb.Copy_BACKUP {
+	if out.ClosedAbove && c.Kind == mirrorpb.Copy_BACKUP {
 		var gates []access.Gate
 		for _, f := range above {
 			gates = append(gates, gate(f))
@@ -54,21 +54,24 @@ func addGates(v meta.View, folder dfs.Ino, kind mirrorpb.Copy_Kind, out *mirrorp
 			out.GatesAbove = text
 		}
 	}
-	if err == nil && kind == mirrorpb.Copy_MIRROR {
-		out.Published, err = isPublished(v, folder)
+	if err == nil && c.Kind == mirrorpb.Copy_MIRROR {
+		out.Published, err = hasGuests(v, folder, !c.State.GetRejoining()) // a rejoin ends the folder's own buckets
 	}
 	return err
 }
 
 // isPublished reports whether a folder overlaps a bucket whose policy admits guests. They act as its owner, often root, so
 // the modes of a copy would not keep them out.
-func isPublished(v meta.View, folder dfs.Ino) (is bool, _ error) {
+func isPublished(v meta.View, folder dfs.Ino) (bool, error) { return hasGuests(v, folder, true) }
+
+// hasGuests looks at the buckets above a folder, and with own also at those at and below it.
+func hasGuests(v meta.View, folder dfs.Ino, own bool) (is bool, _ error) {
 	at, err := delta.Paths(v, dfs.RootIno, func() error { return nil })(folder)
 	if err != nil {
 		return false, err
 	}
 	err = history.EachS3Root(v, func(r history.S3Root) error {
-		if bucket := path.Clean("/" + r.Path); len(r.Policy) > 0 && (contains(bucket, at) || contains(at, bucket)) {
+		if bucket := path.Clean("/" + r.Path); len(r.Policy) > 0 && (bucket != at && contains(bucket, at) || own && contains(at, bucket)) {
 			p, unreadable := policy.ParseStored(r.Policy, r.Name)
 			is = is || unreadable != nil || p.Allows()
 		}

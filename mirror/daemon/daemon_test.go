@@ -376,6 +376,7 @@ func TestFailbackAsksBeforeExcludedFilesLeave(t *testing.T) {
 			source.fails(back, "never got")
 			source.has(0, all)
 			source.order(back, mirrorpb.ControlRequest_ACCEPT)
+			source.letRejoin(back)
 			if note := source.now(back).Note; !strings.Contains(note, "keeps the excluded") || strings.Contains(note, "may never have reached") != earlier {
 				t.Errorf("the rejoin says %q", note)
 			}

@@ -124,7 +124,7 @@ func (w *worker) mayGoBack(ctx context.Context, to *adminpb.Snapshot, moment tim
 	} else if opens == "" {
 		return nil
 	}
-	return question{fmt.Errorf("%s %s: run it again to go on, or promote without --at", about, opens), mirrorpb.State_OPEN}
+	return question{fmt.Errorf("%s %s: run it again to go on, promote without --at, or let 'dfs mirror resume' follow the source again", about, opens), mirrorpb.State_OPEN}
 }
 
 // checkBucketNames asks once before a promotion loses a bucket with its policy, as after a restore of the same folder for a drill.
@@ -209,15 +209,6 @@ func (w *worker) mayUndo(ctx context.Context, r *round, earlier, later uint64) e
 	return r.ask(mirrorpb.State_TENANTS, "%s: close them at the source too if they are private, and run 'dfs mirror accept'", opens)
 }
 
-// spareGuests asks before a rejoin fills a folder within a bucket that admits guests. The folder's own buckets have ended.
-func (w *worker) spareGuests(ctx context.Context, r *round) error {
-	own, err := w.holdAtHome(ctx, &mirrorpb.HoldRequest{Look: true})
-	if !own.GetPublished() {
-		return err
-	}
-	return r.ask(mirrorpb.State_TENANTS, "%s: change that policy, or run 'dfs mirror accept'", published)
-}
-
 // rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has
 // the snapshot that the mirror copied last, that is their common state, and the first round goes back there.
 func (w *worker) rejoin(ctx context.Context, r *round) error {
@@ -249,10 +240,10 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	if followed {
 		s.Replaces = r.Promoted.Id
 	}
-	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), dfs.Ino(r.Origin.Folder), own.Settings); err != nil {
-		return err
+	var risk error // one accept answers all that a question names
+	if own.Published {
+		risk = r.ask(mirrorpb.State_TENANTS, "%s: change that policy, or run 'dfs mirror accept'", published)
 	}
-	risk := w.spareGuests(ctx, r) // one accept answers all that a question names
 	if undone := theirs.GetUndone(); followed && undone != nil && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Undone = &mirrorpb.Pair{Source: undone.Own, Own: undone.Source}
 	}
@@ -271,9 +262,14 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		} else if same {
 			s.Note = fmt.Sprintf("some changes never reached the mirror, and only a snapshot keeps them: see 'dfs diff --root %.200q --since %s --until %s'", own.Path, mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos)), name)
 		}
+	} else if followed {
+		risk = errors.Join(risk, r.ask(mirrorpb.State_TENANTS, "the two folders have no common state, so any file here may get back readers whom it has lost, also in snapshots: repeat later restrictions at the source, and run 'dfs mirror accept'"))
 	}
 	if risk != nil {
 		return risk
+	}
+	if err := settings.Lift(ctx, w.home.admin, w.fs, dfs.Ino(c.Folder), dfs.Ino(r.Origin.Folder), own.Settings); err != nil {
+		return err
 	}
 	if lacks || len(c.Plan.Exclude) > 0 {
 		s.Note = "only the snapshot " + name + " keeps the excluded files; apart from those, " + s.Note

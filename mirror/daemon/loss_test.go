@@ -164,3 +164,11 @@ func TestRoundNoticesEachFileThatTheRepositoryHasLost(t *testing.T) {
 		}
 	})
 }
+
+func TestUnreadableMirrorIsNotWhole(t *testing.T) {
+	withMirror(t, func(t *testing.T, _, target *testSite, id uint64) {
+		target.c.Kill("chunk-1")
+		time.Sleep(time.Minute)
+		target.fails(id, "cannot read the mirror")
+	})
+}

@@ -207,7 +207,7 @@ func TestRejoinAfterAnEarlierPromotionKnowsWhichInodesAreTheSame(t *testing.T) {
 		twin := must(source.fs.SetAttr(ctx, root, must(source.fs.Lstat(ctx, "/top/small")).Ino, client.SetAttr{Mtime: &small.Mtime}))
 		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
 		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
-		source.has(source.now(source.follow(target, true, 0)).Snapshot, target.tree(0))
+		source.has(source.now(source.rejoinUnsure(target)).Snapshot, target.tree(0))
 		if same, other := must(source.fs.Lstat(ctx, "/top/large")).Ino == large.Ino, must(source.fs.Lstat(ctx, "/top/small")).Ino == twin.Ino; !same || other {
 			t.Errorf("the same file is reused: %v, and another: %v", same, other)
 		}
@@ -439,6 +439,9 @@ func TestRejoinAsksBeforeItOpensAFile(t *testing.T) {
 			return s.fs.RemoveXattr(s.Context(), root, file, object.GrantsXattr)
 		},
 		func(s *testSite, top, _ dfs.Ino) error {
+			return errors.Join(s.fs.WriteFile(s.Context(), root, "/top/saved", nil, 0o600), s.fs.Rename(s.Context(), root, top, "saved", top, "small", 0))
+		},
+		func(s *testSite, top, _ dfs.Ino) error {
 			return s.fs.Rename(s.Context(), root, top, "small", must(s.fs.Mkdir(s.Context(), root, top, "private", 0o700)).Ino, "small", 0)
 		},
 	} {
@@ -449,7 +452,7 @@ func TestRejoinAsksBeforeItOpensAFile(t *testing.T) {
 			target.now(id)
 			check(closes(source, dfs.Ino(source.top), file))
 			target.promote(id)
-			source.fails(source.follow(target, true, 0), `"small" get back readers`)
+			source.fails(source.follow(target, true, 0), `small" get back readers`)
 		})
 	}
 }
@@ -467,6 +470,40 @@ func TestBucketOfTheTargetPassesToNoOtherFolder(t *testing.T) {
 		defer store.Close()
 		if at := string(must(store.Named(ctx, "box")).Path); at == "/top/tenant" {
 			t.Error("the bucket serves the new folder")
+		}
+	})
+}
+
+// rejoinUnsure rejoins without a common state.
+func (s *testSite) rejoinUnsure(source *testSite) uint64 {
+	id := s.follow(source, true, 0)
+	s.fails(id, "no common state")
+	s.order(id, mirrorpb.ControlRequest_ACCEPT)
+	s.await(id, "the rejoin", func(c *mirrorpb.Copy) bool { return !c.State.Rejoining })
+	return id
+}
+
+func TestFailoverThatAsksHasChangedNothing(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		private := must(source.fs.Mkdir(ctx, root, top, "private", 0o700)).Ino
+		must(source.fs.Mkdir(ctx, root, top, "d", 0o755))
+		earlier := target.now(id).Snapshot
+		check(source.fs.Rmdir(ctx, root, top, "d"))
+		must(source.fs.Mkdir(ctx, root, top, "d", 0o755))
+		target.now(id)
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
+		target.await(id, "the question", func(c *mirrorpb.Copy) bool { return strings.Contains(c.State.Error, `d" get back readers`) })
+		target.order(id, mirrorpb.ControlRequest_RESUME)
+		source.write("later", 1)
+		target.has(target.now(id).Snapshot, source.tree(0))
+
+		target.promote(id)
+		source.publish("/top")
+		check(source.fs.Rename(ctx, root, top, "d", private, "d", 0))
+		source.fails(source.follow(target, true, 0), `d" get back readers`)
+		if !bytes.Contains(source.settings(), []byte("box")) {
+			t.Error("the bucket has ended")
 		}
 	})
 }

@@ -226,7 +226,9 @@ func (w *worker) begin(ctx context.Context, r *round) (err error) {
 		s.Base, s.Undone = nil, nil
 	}
 	if w.isMirror() && !s.Doubted {
-		w.noticeLoss(ctx, r)
+		if err := w.noticeLoss(ctx, r); err != nil {
+			return err
+		}
 	}
 	if s.Doubted && s.Differs != "" && w.fs.Gateway().Fetcher().Stats().Bytes > 0 {
 		w.stop(cmp.Or(w.save(ctx), errors.New("its cache may hide bytes that the cluster has lost")))

@@ -160,12 +160,13 @@ func (w *worker) readable(ctx context.Context) error {
 	return w.home.read(ctx, func(fs *client.FS) error { return verify.Readable(ctx, w.home.admin, fs, dfs.Ino(w.copy.Folder)) })
 }
 
-// noticeLoss has a round compare everything if this cluster has lost bytes of the mirror.
-func (w *worker) noticeLoss(ctx context.Context, r *round) {
+// noticeLoss has a round compare everything if this cluster has lost bytes of the mirror. While servers are only away,
+// it fails a round that somebody waits for, who would take the mirror for whole.
+func (w *worker) noticeLoss(ctx context.Context, r *round) error {
 	s, n := w.state, verify.LostChunks(ctx, w.home.admin)
 	awaited := r.orders.Rounds > s.Tried.Rounds || r.DemotedAt > s.Base.GetNumber()
 	if n == 0 || n == w.lostChunks && time.Since(w.searched) < searchEvery && !awaited {
-		return
+		return nil
 	}
 	err := w.readable(ctx)
 	if w.lostChunks, w.searched = n, time.Now(); err != nil {
@@ -173,5 +174,8 @@ func (w *worker) noticeLoss(ctx context.Context, r *round) {
 	}
 	if errors.Is(err, fetch.ErrGone) {
 		s.Differs, s.Doubted, s.Round = strings.ToValidUTF8(err.Error(), "?"), true, nil
+	} else if err != nil && awaited {
+		return fmt.Errorf("this cluster cannot read the mirror now, see 'dfs status': %w", err)
 	}
+	return nil
 }

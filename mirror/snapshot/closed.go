@@ -15,13 +15,14 @@ import (
 	"dfs/proto/mirrorpb"
 )
 
-// Closed returns the name of a file or folder that has lost readers since the first snapshot, by new permissions or a move; empty if
-// there is none. base is the top in that snapshot. Removed folders count if their past is closed, as after an mv across a boundary.
+// Closed returns the path of a file or folder that has lost readers since the first snapshot, by new permissions or a move; empty if
+// there is none. base is the top in that snapshot. Removed and replaced folders count if their past is closed, as after an mv across a boundary.
 func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name string, _ error) {
 	type folder struct {
-		old  dfs.Ino // in the first snapshot
-		path string  // there; "/" if it is new
-		gate string  // that path of the nearest folder below the top that keeps some users out
+		old   dfs.Ino // in the first snapshot
+		path  string  // there; "/" if it is new
+		shown string  // its path in the second one
+		gate  string  // that path of the nearest folder below the top that keeps some users out
 	}
 	way := []folder{{}}
 	err := d.each(ctx, func(c *mirrorpb.Change) (err error) {
@@ -33,7 +34,7 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name s
 		case c.Kind == mirrorpb.Change_LEAVE:
 			way = way[:max(len(way)-1, 1)]
 		case c.Kind == mirrorpb.Change_ENTER:
-			f := folder{old, cmp.Or(string(c.Base), path.Join(in.path, string(c.Name))), in.gate}
+			f := folder{old, cmp.Or(string(c.Base), path.Join(in.path, string(c.Name))), path.Join(in.shown, string(c.Name)), in.gate}
 			if isNew {
 				f.path = "/"
 			} else if !c.OnlyLeads() {
@@ -43,15 +44,20 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name s
 				f.gate = f.path
 			}
 			way = append(way, f)
-		case c.Kind == mirrorpb.Change_REMOVE && c.Mode&dfs.TypeMask == dfs.TypeDir:
-			a, err = fs.Lookup(ctx, root, in.old, string(c.Name))
 		case c.Kind == mirrorpb.Change_PUT && !isNew && c.Mode&dfs.TypeMask == dfs.TypeFile:
-			if closed = c.Origin == mirrorpb.Change_MOVED && in.gate != "" && !strings.HasPrefix(string(c.Base), in.gate+"/"); !closed {
+			if closed = c.Origin == mirrorpb.Change_MOVED && in.gate != "" && !strings.HasPrefix(string(c.Base), in.gate+"/"); !closed && c.Differs&rights != 0 {
 				closed, err = closesFile(ctx, fs, old, c)
 			}
 		}
+		closed = closed || a.Flags&dfs.FlagGuarded != 0
+		if gone := c.Replaces || c.Kind == mirrorpb.Change_REMOVE && c.Mode&dfs.TypeMask == dfs.TypeDir; gone && name == "" && !closed && err == nil {
+			a, err = fs.Lookup(ctx, root, in.old, string(c.Name))
+			if a.IsFile() && c.Mode&dfs.TypeMask == dfs.TypeFile { // an editor has saved it
+				closed, err = closesFile(ctx, fs, a.Ino, c)
+			}
+		}
 		if closed || a.Flags&dfs.FlagGuarded != 0 {
-			name = cmp.Or(string(c.Name), ".")
+			name = cmp.Or(path.Join(in.shown, string(c.Name)), ".")
 		}
 		if errors.Is(err, dfs.ENOENT) || errors.Is(err, dfs.ESTALE) { // it was purged, and does not come back
 			return nil
@@ -61,11 +67,10 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name s
 	return name, err
 }
 
+const rights = uint32(mirrorpb.Change_MODE | mirrorpb.Change_OWNER | mirrorpb.Change_XATTRS)
+
 // closesFile reports whether a change takes a reader from a file, or a guest of its S3 ACL.
 func closesFile(ctx context.Context, fs *client.FS, old dfs.Ino, c *mirrorpb.Change) (bool, error) {
-	if c.Differs&uint32(mirrorpb.Change_MODE|mirrorpb.Change_OWNER|mirrorpb.Change_XATTRS) == 0 {
-		return false, nil
-	}
 	a, err := fs.GetAttr(ctx, old)
 	xattr := func(name string) []byte {
 		value, failure := fs.GetXattr(ctx, root, old, name)

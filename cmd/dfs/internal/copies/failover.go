@@ -55,6 +55,8 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err er
 	}
 	if c, err = g.await(cmd, ordered, func(c *mirrorpb.Copy) bool { return c.State.Tried.Promotes >= ordered.Orders.Promotes }); err != nil {
 		return err
+	} else if c.Kind != mirrorpb.Copy_PROMOTED && c.State.Question != mirrorpb.State_NONE {
+		return fmt.Errorf("the promotion has stopped: %s", c.State.Error)
 	} else if c.Kind != mirrorpb.Copy_PROMOTED {
 		return fmt.Errorf("the promotion has failed, and will be tried again: %s", c.State.Error)
 	}
