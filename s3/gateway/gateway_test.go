@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client"
 	"dfs/client/files"
 	"dfs/internal/virtualtime"
 	"dfs/object"
@@ -430,4 +431,18 @@ func TestSlowBodiesEnd(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadOnlyGatewayRefusesAPutAtOnce(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	access, _ := s.cluster.Access("reader")
+	access.Restrict = dfs.ReadOnly
+	fs, err := client.Dial(t.Context(), access)
+	listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err, listenErr)
+	other := &site{t: t, cluster: s.cluster, tree: s.tree}
+	other.Gateway = Start(t.Context(), Config{Client: fs, Listener: listener, Logger: s.cfg.Logger, Registry: prometheus.NewRegistry()})
+	t.Cleanup(func() { must(t, other.Close(), fs.Close()) })
+	refused(t, other.key(&metapb.AccessKey{Id: "other"}, 0, ".").Put("box/k", []byte("x")), "This gateway is read-only.")
 }

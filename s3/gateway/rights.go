@@ -163,6 +163,8 @@ func (r *request) authorize() (err error) {
 		return errDenied
 	case changes && r.caller.GetReadOnly():
 		return denied("This key is read-only.")
+	case changes && r.cfg.Client.Restrictions()&dfs.ReadOnly != 0: // else a PUT would wait for chunk servers that refuse it
+		return denied("This gateway is read-only.")
 	case op.action == "":
 		return nil
 	}
