@@ -191,7 +191,7 @@ func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 // Each snapshot with its delta is each other one, in both directions.
 func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
 	guided := 0
-	leftOut := []uint64{60, 86, 92, 154} // a name stays, and only one snapshot has its inode
+	leftOut := []uint64{60, 86, 92, 154, 220, 334} // a name stays, and only one snapshot has its inode
 	for seed := range max(4**keepingSeeds, slices.Max(leftOut)+1) {
 		if seed >= 4**keepingSeeds && !slices.Contains(leftOut, seed) {
 			continue

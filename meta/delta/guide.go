@@ -55,6 +55,9 @@ func (s *scout) run() error {
 	lists, err := s.indexes()
 	if err == nil && (s.from.Scope != nil || s.to.Scope != nil) {
 		s.mayCross, err = query.MayHaveCrossings(s.now)
+		if s.mayCross && (s.from.Scope == nil || s.to.Scope == nil || s.from.Scope.Area != s.to.Scope.Area) {
+			err = errUnguided // one may lack a hard link that has not changed
+		}
 	}
 	if err != nil {
 		return err
