@@ -121,6 +121,9 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			o, err = r.join(t, digest, from, same && !from.Old)
 		} else if err == nil && home != 0 {
 			err = r.bringBack(o, home)
+		} else if err == nil && r.lock != nil {
+			o.Stored = from.Stored
+			err = r.protect(o)
 		}
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)

@@ -15,6 +15,7 @@ import (
 	"dfs/internal/redundancy"
 	"dfs/object"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 	"dfs/s3/lifecycle"
 )
 
@@ -50,13 +51,22 @@ func (r *request) homeOf(o original) (dfs.Layout, error) {
 	}
 	place, err := o.bucket.Place(r.ctx, o.key, object.Condition{})
 	own, home := o.Attr.Layout, place.Layout
-	if errors.Is(err, dfs.EACCES) || err == nil && own.Parity() > home.Parity() && r.classNames().of(own) == object.Standard {
+	if rpc.IsVerdict(err) || err == nil && own.Parity() > home.Parity() && r.classNames().of(own) == object.Standard {
 		home, err = own, nil
 	}
 	if o.Stored == home && own == home {
 		return 0, err
 	}
 	return home, err
+}
+
+// protect gives a version that has got a lock the redundancy back which a transition has taken.
+func (r *request) protect(o *objects.Object) error {
+	home, err := r.homeOf(original{o, r.bucket, r.key})
+	if err != nil || home == 0 || o.Stored.Parity() >= home.Parity() {
+		return err
+	}
+	return r.bringBack(o, home)
 }
 
 // returnsMax bounds the objects that come back at once. Each takes 8 MiB.
@@ -69,7 +79,9 @@ func (r *request) bringBack(o *objects.Object, home dfs.Layout) error {
 	}
 	defer r.returns.Release(1)
 	moved, err := r.cfg.Client.Convert(redundancy.KeepAll(r.ctx), o.Attr.Ino, home, nil)
-	if err == nil && moved.Left > 0 {
+	if errors.Is(err, dfs.ENOENT) { // of a chunk, not of the key
+		return dfs.ESTALE
+	} else if err == nil && moved.Left > 0 {
 		err = fmt.Errorf("%d bytes of %q are unreadable, or change too fast, and stay in their class", moved.Left, r.key)
 	}
 	return err

@@ -209,6 +209,12 @@ func TestLockedVersionLosesNoRedundancy(t *testing.T) {
 		s.root.Put("vault/z", data), s.root.Put("vault?lifecycle", rulesOf(atOnce)), s.sweepLater())
 	s.awaitMove("vault/z")
 	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD_IA")
+
+	// A later lock brings the data back, also that of an old version.
+	id, hold := versionFrom(t, s.root, http.MethodHead, "vault/z", ""), []byte("<LegalHold><Status>ON</Status></LegalHold>")
+	sum = md5.Sum(hold)
+	must(t, s.root.Put("vault/z", nil), s.root.Put("vault/z?legal-hold&versionId="+id, hold, "Content-MD5", base64.StdEncoding.EncodeToString(sum[:])))
+	shows(t, s.root, "vault?versions", "StorageClass", "STANDARD STANDARD STANDARD")
 }
 
 // A file with hard links gets a new one, which takes long if its bytes have another layout.
