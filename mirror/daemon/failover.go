@@ -244,6 +244,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	if own.Published {
 		risk = r.ask(mirrorpb.State_TENANTS, "%s: change that policy, or run 'dfs mirror accept'", published)
 	}
+	if names := settings.OtherBuckets(own.Settings, r.Settings); followed && len(names) > 0 {
+		risk = errors.Join(risk, r.ask(mirrorpb.State_TENANTS, "%d buckets, such as %q, have other settings at the source, and may get back readers at the next promotion: repeat later restrictions there, and run 'dfs mirror accept'", len(names), names[0]))
+	}
 	if undone := theirs.GetUndone(); followed && undone != nil && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Undone = &mirrorpb.Pair{Source: undone.Own, Own: undone.Source}
 	}

@@ -507,3 +507,18 @@ func TestFailoverThatAsksHasChangedNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestRejoinAsksForAReplacedFolderAndForOtherBuckets(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, top := t.Context(), dfs.Ino(source.top)
+		must(source.fs.Mkdir(ctx, root, top, "d", 0o755))
+		target.now(id)
+		target.promote(id)
+		target.publish("/top")
+		check(source.fs.Rmdir(ctx, root, top, "d"))
+		must(source.fs.Mkdir(ctx, root, top, "d", 0o700))
+		back := source.follow(target, true, 0)
+		source.fails(back, `"d" get back readers`)
+		source.fails(back, `"box", have other settings`)
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -109,4 +110,25 @@ func KeepsBuckets(earlier, later []byte) bool {
 		has[[2]string{string(x.Path), string(x.Bucket)}] = true
 	}
 	return !slices.ContainsFunc(decode(earlier).Buckets, func(x *mirrorpb.Settings_Bucket) bool { return !has[[2]string{string(x.Path), string(x.Bucket)}] })
+}
+
+// OtherBuckets names the buckets of a new source that have other settings at the former one, or a policy and no bucket there.
+func OtherBuckets(former, source []byte) (names []string) {
+	byName := func(encoded []byte) map[string]map[string][]byte {
+		all := map[string]map[string][]byte{}
+		for _, x := range decode(encoded).Buckets {
+			if b := new(metapb.Bucket); proto.Unmarshal(x.Bucket, b) == nil {
+				all[b.Name] = b.Settings
+			}
+		}
+		return all
+	}
+	own := byName(former)
+	for name, theirs := range byName(source) {
+		if ours, has := own[name]; (has || theirs[object.PolicySetting] != nil) && !maps.EqualFunc(ours, theirs, bytes.Equal) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

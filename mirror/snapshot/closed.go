@@ -16,7 +16,8 @@ import (
 )
 
 // Closed returns the path of a file or folder that has lost readers since the first snapshot, by new permissions or a move; empty if
-// there is none. base is the top in that snapshot. Removed and replaced folders count if their past is closed, as after an mv across a boundary.
+// there is none. base is the top in that snapshot. A removed folder counts if its past is closed, as after an mv across a boundary.
+// A replaced one always counts: its successor may be a closed copy.
 func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name string, _ error) {
 	type folder struct {
 		old   dfs.Ino // in the first snapshot
@@ -52,7 +53,7 @@ func (d *Delta) Closed(ctx context.Context, fs *client.FS, base dfs.Ino) (name s
 		closed = closed || a.Flags&dfs.FlagGuarded != 0
 		if gone := c.Replaces || c.Kind == mirrorpb.Change_REMOVE && c.Mode&dfs.TypeMask == dfs.TypeDir; gone && name == "" && !closed && err == nil {
 			a, err = fs.Lookup(ctx, root, in.old, string(c.Name))
-			if a.IsFile() && c.Mode&dfs.TypeMask == dfs.TypeFile { // an editor has saved it
+			if closed = c.Replaces && a.IsDir(); a.IsFile() && c.Mode&dfs.TypeMask == dfs.TypeFile { // an editor has saved it
 				closed, err = closesFile(ctx, fs, a.Ino, c)
 			}
 		}
