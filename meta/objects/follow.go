@@ -98,7 +98,7 @@ func (l *Leader) Renamed(ctx context.Context, op *meta.Rename) {
 // removedName stands for the target folder of a rename, if the same request has removed that too.
 const removedName = ".dfs-removed"
 
-// follow updates the entries whose folders have moved. Requests are right without it, so it only logs a failure.
+// follow updates the entries whose folders have moved. It only logs a failure: requests are right without it while those folders exist.
 func (l *Leader) follow(ctx context.Context, last move) {
 	var stale []meta.Entry
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
