@@ -87,7 +87,7 @@ func TestNewSubvolumeSaysThatItLacksSpace(t *testing.T) {
 			}
 			return err
 		}
-		c.leaveOnAll(0)
+		c.leaveOnAll(-smallReserve / 2) // the open chunk gives 256 KiB of zeros back when it is sealed
 		waiting := a.file(dir, "waiting")
 		defer waiting.Release()
 		a.write(waiting, content(2, 30_000), 0)
