@@ -91,11 +91,15 @@ func (tx *tx) setMark(in *row.Inode, name, value string) error {
 	case name == object.ReplacedXattr:
 		in.S3.Outdone = value != "" && in.IsFile()
 	case name == object.LongXattr && in.S3.HashedIn != 0:
-		b, err := tx.v.Bucket(in.S3.HashedIn, object.Escaped(value))
-		if i := b.Find(object.Escaped(value)); i >= 0 && b.List[i].Ino == in.Ino {
-			err = tx.reorder(b, b.List[i], true)
+		for _, at := range append([]row.Backlink{{Folder: in.S3.HashedIn}}, in.Backlinks...) {
+			b, err := tx.v.Bucket(at.Folder, object.Escaped(value))
+			if i := b.Find(object.Escaped(value)); i >= 0 && b.List[i].Ino == in.Ino {
+				err = tx.reorder(b, b.List[i], true)
+			}
+			if FailureOf(err) != nil {
+				return err
+			}
 		}
-		return FailureOf(err)
 	}
 	return nil
 }
@@ -143,7 +147,7 @@ func (tx *tx) noteEscaped(dir *row.Inode, e row.Dentry) error {
 	if in == nil {
 		return FailureOf(err)
 	}
-	if object.IsHashed(e.Name) && in.S3.Long == "" && (in.IsDir() || in.Nlink == 1) { // the index of another folder would lack the part
+	if object.IsHashed(e.Name) && in.S3.Long == "" {
 		var part string
 		part, err = tx.v.storedXattr(in, object.LongXattr)
 		if in.S3.HashedIn, in.Dirty = dir.Ino, true; object.IsLongPart(part, in.IsDir()) && object.Escaped(part) == e.Name {

@@ -177,7 +177,7 @@ func (in *Inode) StandsFor(name, part string) bool {
 
 // InheritKey comes before a file replaces another one. A hashed name keeps its key, as when an editor saves the object.
 func (in *Inode) InheritKey(from *Inode, name string) {
-	if object.IsHashed(name) && in.IsFile() && in.Nlink == 1 && in.S3.Long == "" && from.StandsFor(name, from.S3.Long) {
+	if object.IsHashed(name) && in.IsFile() && in.S3.Long == "" && from.StandsFor(name, from.S3.Long) {
 		in.S3.Long, in.S3.HashedIn = from.S3.Long, 0
 	}
 }
