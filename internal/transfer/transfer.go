@@ -24,7 +24,7 @@ type Job struct {
 	Path   []byte
 
 	Delete, DryRun bool
-	Confirmed      bool // the target may have names already
+	Confirmed      bool // the user has answered the Question
 	Checksum       bool // do not trust the manifest
 	Rate           int64
 	Exclude        [][]byte
@@ -49,7 +49,7 @@ type Access struct {
 
 // Event has one of its fields.
 type Event struct {
-	Asks     bool      `json:",omitempty"` // the job does nothing, because it needs Confirmed
+	Asks     *Question `json:",omitempty"` // the job does nothing, because it needs Confirmed
 	Note     string    `json:",omitempty"`
 	Lost     *Item     `json:",omitempty"` // what the copy lacks, and why
 	Planned  *Item     `json:",omitempty"` // what a dry run would do
@@ -78,3 +78,9 @@ type Progress struct {
 	Unchanged   int64         // files that had the right content
 	Removed     int64         // names, by Job.Delete
 }
+
+// Question is why a job waits for the user: for the files of its target, or else for a warning that it has given.
+type Question struct{ HasFiles bool }
+
+// GoesBack is what a user confirms before a folder gets an earlier state.
+const GoesBack = "files and folders get their places and permissions of then. Whoever has lost access since, by a chmod, a move or a removal, can read them again, and what snapshots and the trash have of those folders"

@@ -254,10 +254,6 @@ func order(c *mirrorpb.Copy, req *mirrorpb.ControlRequest) error {
 		c.Paused, c.PromoteTo = false, req.Snapshot
 	case source:
 		return refusef("%q is the source of a mirror: run this at the cluster that follows it", c.Path)
-	case verb == mirrorpb.ControlRequest_RESUME && c.Promoting() && c.State.Question == mirrorpb.State_OPEN && c.State.Tried.Promotes == c.Orders.Promotes:
-		// The promotion has stopped before its first change. Its worker must not report it again.
-		c.Orders.Promotes, c.State.Tried.Promotes, c.PromoteTo, c.Worker = 0, 0, 0, 0
-		c.State.Question, c.State.Error, c.State.Failures = mirrorpb.State_NONE, "", 0
 	case !c.NeedsWorker() || c.Promoting():
 		return refusef("%q was promoted, and follows no source any more", c.Path)
 	case verb == mirrorpb.ControlRequest_PAUSE || verb == mirrorpb.ControlRequest_RESUME:

@@ -71,8 +71,6 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isPublished)
 	} else if req.Ruled {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
-	} else if len(req.Locate) > 0 {
-		return l.locate(ctx, cred, req.Locate)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

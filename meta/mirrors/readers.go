@@ -18,7 +18,6 @@ import (
 	"dfs/object"
 	"dfs/object/policy"
 	"dfs/proto/mirrorpb"
-	"dfs/rpc"
 )
 
 // A copy carries the permissions within its tree. This file tells it what else decides who can read a file.
@@ -92,43 +91,6 @@ func (l *Leader) refuseIf(ctx context.Context, cred dfs.Cred, folder dfs.Ino, te
 		}
 		return err
 	})
-}
-
-// locate tells a restore where the originals of its files are, and so who may read them today.
-func (l *Leader) locate(ctx context.Context, cred dfs.Cred, inos []uint64) (*mirrorpb.DeltaReply, error) {
-	if cred.UID != 0 {
-		return nil, dfs.EPERM
-	} else if len(inos) > userPage.Names {
-		return nil, dfs.E2BIG
-	}
-	out := &mirrorpb.DeltaReply{}
-	return out, l.group.ReadLong(ctx, func(v meta.View) error {
-		v, out.Located = v.Within(rpc.Identity(ctx).Area), nil
-		for i, ino := range inos {
-			list, err := successors(v, dfs.Ino(ino).Real())
-			if meta.FailureOf(err) != nil {
-				return err
-			}
-			for _, in := range list {
-				at := &mirrorpb.DeltaReply_Place{Index: uint32(i), Ino: uint64(in.Ino), Folder: uint64(in.Parent)}
-				if !in.IsDir() && len(in.Backlinks) > 0 {
-					at.Folder = uint64(in.Backlinks[0].Folder)
-				}
-				out.Located = append(out.Located, at)
-			}
-		}
-		return nil
-	})
-}
-
-// successors returns an inode if it has a name, and the folders that continue it after an mv across a boundary.
-func successors(v meta.View, ino dfs.Ino) ([]meta.Version, error) {
-	last, err := v.Latest(ino)
-	list := []meta.Version{last}
-	if last.Inode != nil && last.IsDir() {
-		list, err = v.Later(last)
-	}
-	return slices.DeleteFunc(list, func(f meta.Version) bool { return f.Inode == nil || f.Nlink == 0 || f.Rows.SnapshotNumber != 0 }), err
 }
 
 // grants is for a copy that matches folders by their names. It could fill one tenant's folder with the files of another.

@@ -44,6 +44,9 @@ func (l *Leader) list(ctx context.Context, req *mirrorpb.ListRequest) (*mirrorpb
 	return out, l.group.Read(ctx, func(meta.View) error { return nil }) // another master may lead by now
 }
 
+// questionBytesMax has room for all that one accept answers.
+const questionBytesMax = 1536
+
 func textsOf(s *mirrorpb.State) []*string {
 	return []*string{&s.Error, &s.VerifyError, &s.Differs, &s.Note, &s.Unheld}
 }
@@ -128,7 +131,9 @@ func (l *Leader) report(ctx context.Context, req *mirrorpb.ReportRequest) (*mirr
 		return nil, dfs.EINVAL
 	}
 	for _, text := range textsOf(s) {
-		*text = duty.CutText(*text)
+		if text != &s.Error || s.Question == mirrorpb.State_NONE || len(*text) > questionBytesMax {
+			*text = duty.CutText(*text)
+		}
 	}
 	if req.Commit != 0 {
 		if err := l.commit(ctx, c, s, req.Commit); err != nil {

@@ -45,23 +45,19 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	var dropped []error
 	var purged string
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
-		list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
-		i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == c.PromoteTo })
-		if i < 0 {
-			return errors.Join(err, errors.New("the snapshot to promote is gone"))
-		}
-		moment, err := mirrorpb.MomentOf(list.Snapshots[i].Name)
+		all, i, err := w.findSnapshot(ctx, c.PromoteTo)
 		if err != nil {
 			return err
 		}
-		if encoded, dropped, err = w.withoutMoved(ctx, list.Snapshots, encoded); err != nil {
+		moment, err := mirrorpb.MomentOf(all[i].Name)
+		if err != nil {
 			return err
 		}
-		if err := w.mayGoBack(ctx, list.Snapshots[i], moment); err != nil {
+		if encoded, dropped, err = w.withoutMoved(ctx, all, encoded); err != nil {
 			return err
 		}
 		to.Undone, w.purged = w.common(), func(path string) { purged = path }
-		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, list.Snapshots[i].Name, moment.UnixNano(), nil, true
+		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, all[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
 			to.Excluded = nil
@@ -108,23 +104,6 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 	}
 	return w.report(ctx, s, &mirrorpb.ReportRequest{Promoted: true})
-}
-
-// mayGoBack asks once before the promotion of an earlier round opens anything. That includes the folders that were removed since:
-// the source may only have moved them to a private place.
-func (w *worker) mayGoBack(ctx context.Context, to *adminpb.Snapshot, moment time.Time) error {
-	s, about := w.state, "with the snapshot "+to.Name+","
-	answered := w.copy.Orders.Promotes > s.Tried.Promotes && s.Question == mirrorpb.State_OPEN && strings.Contains(s.Error, about)
-	if isBack := s.Base == nil && s.FreshNanos == moment.UnixNano(); answered || isBack {
-		return nil
-	}
-	opens, err := w.reopens(ctx, to.Number, s.Snapshot)
-	if err != nil { // a failover must stay possible
-		opens = fmt.Sprintf("files may get back readers whom they had lost (%v)", err)
-	} else if opens == "" {
-		return nil
-	}
-	return question{fmt.Errorf("%s %s: run it again to go on, promote without --at, or let 'dfs mirror resume' follow the source again", about, opens), mirrorpb.State_OPEN}
 }
 
 // checkBucketNames asks once before a promotion loses a bucket with its policy, as after a restore of the same folder for a drill.
@@ -184,29 +163,24 @@ func (w *worker) unreadable(ctx context.Context) string {
 	return ""
 }
 
-// reopens says what a rollback from one own snapshot to another would open; empty if none.
-func (w *worker) reopens(ctx context.Context, earlier, later uint64) (string, error) {
-	base, err := w.home.topIn(ctx, w.copy.Folder, earlier)
-	d, deltaErr := w.home.delta(ctx, w.copy.Folder, earlier, later, nil)
-	if err = cmp.Or(err, deltaErr); err != nil {
-		return "", err
+// mayUndo asks before a rejoin undoes changes. Any of them may have taken a file from a reader.
+func (w *worker) mayUndo(ctx context.Context, r *round, top []byte, common uint64, kept string) error {
+	all, i, err := w.findSnapshot(ctx, common)
+	if err != nil {
+		return err
 	}
-	name, err := d.Closed(ctx, w.fs, base)
-	if name == "" {
-		return "", err
-	}
-	return fmt.Sprintf("names such as %.100q get back readers whom they had lost, and folders also for their later snapshots and their trash", name), err
+	return errors.Join(r.ask(mirrorpb.State_TENANTS, "this round undoes changes that never reached the mirror, also any chmod, move or removal that has kept users out: "+
+		"see 'dfs diff --root %.200q --since %s --until %s', repeat those at the source, and run 'dfs mirror accept'", top, all[i].Name, kept), w.spareTenants(ctx, r, false))
 }
 
-// mayUndo asks before a rejoin gives a path back to an earlier tenant, or a folder to earlier readers.
-func (w *worker) mayUndo(ctx context.Context, r *round, earlier, later uint64) error {
-	opens, err := w.reopens(ctx, earlier, later)
-	if err = cmp.Or(err, w.spareTenants(ctx, r, false)); opens == "" {
-		return err
-	} else if err != nil {
-		return fmt.Errorf("%s; and %w", opens, err)
+// findSnapshot returns the folder's snapshots, and the index of one.
+func (w *worker) findSnapshot(ctx context.Context, number uint64) ([]*adminpb.Snapshot, int, error) {
+	list, err := callAdmin(ctx, w.home, adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: w.copy.Folder}, Own: true})
+	i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Number == number })
+	if i < 0 {
+		return nil, 0, cmp.Or(err, errors.New("the snapshot to go back to is gone"))
 	}
-	return r.ask(mirrorpb.State_TENANTS, "%s: close them at the source too if they are private, and run 'dfs mirror accept'", opens)
+	return list.Snapshots, i, nil
 }
 
 // rejoin lets a former source follow the folder that was its mirror. A named snapshot keeps what it has now. If it still has
@@ -258,7 +232,7 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 			return err
 		}
 		if !unsent.Empty() {
-			risk = errors.Join(risk, w.mayUndo(ctx, r, s.Snapshot, kept.Number))
+			risk = errors.Join(risk, w.mayUndo(ctx, r, own.Path, s.Snapshot, name))
 		}
 		if same := bytes.Equal(s.Excluded, w.excluded()) && !theirs.Doubted; same && unsent.Empty() {
 			s.Note = "the mirror had got all changes; the snapshot " + name + " stays until you remove it"

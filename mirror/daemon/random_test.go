@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -107,11 +106,11 @@ func TestMirrorSurvivesFaultsAndFailovers(t *testing.T) {
 	}
 }
 
-// letRejoin accepts that a rejoin opens the folders which random changes have closed.
+// letRejoin accepts that a rejoin undoes the changes that were not sent.
 func (s *testSite) letRejoin(id uint64) {
 	answered := uint64(0)
 	settled := func(c *mirrorpb.Copy) bool {
-		return !c.State.Rejoining || c.State.Tried.Accepts >= answered && strings.Contains(c.State.Error, "get back readers")
+		return !c.State.Rejoining || c.State.Tried.Accepts >= answered && c.State.Question == mirrorpb.State_TENANTS
 	}
 	for s.order(id, mirrorpb.ControlRequest_NOW); s.await(id, "rejoin", settled).State.Rejoining; {
 		answered = s.order(id, mirrorpb.ControlRequest_ACCEPT).Accepts

@@ -221,7 +221,7 @@ func TestRejoinAsksBeforeItOpensAFolder(t *testing.T) {
 		must(source.fs.SetAttr(t.Context(), root, dir.Ino, client.SetAttr{Mode: new(uint32(0o700))}))
 		target.promote(id)
 		back := source.follow(target, true, 0)
-		source.fails(back, `"closed" get back readers`)
+		source.fails(back, "undoes changes")
 		source.order(back, mirrorpb.ControlRequest_ACCEPT)
 		source.has(source.now(back).Snapshot, target.tree(0))
 	})
@@ -432,31 +432,6 @@ func TestGuestsGetNoOtherFilesByAFailover(t *testing.T) {
 	})
 }
 
-func TestRejoinAsksBeforeItOpensAFile(t *testing.T) {
-	for _, closes := range []func(s *testSite, top, file dfs.Ino) error{
-		func(s *testSite, _, _ dfs.Ino) error { s.chmod("/top/small", 0o600); return nil },
-		func(s *testSite, _, file dfs.Ino) error {
-			return s.fs.RemoveXattr(s.Context(), root, file, object.GrantsXattr)
-		},
-		func(s *testSite, top, _ dfs.Ino) error {
-			return errors.Join(s.fs.WriteFile(s.Context(), root, "/top/saved", nil, 0o600), s.fs.Rename(s.Context(), root, top, "saved", top, "small", 0))
-		},
-		func(s *testSite, top, _ dfs.Ino) error {
-			return s.fs.Rename(s.Context(), root, top, "small", must(s.fs.Mkdir(s.Context(), root, top, "private", 0o700)).Ino, "small", 0)
-		},
-	} {
-		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
-			file := must(source.fs.Stat(t.Context(), "/top/small")).Ino
-			source.chmod("/top/small", 0o644)
-			check(source.fs.SetXattr(t.Context(), root, file, object.GrantsXattr, []byte("{}"), 0))
-			target.now(id)
-			check(closes(source, dfs.Ino(source.top), file))
-			target.promote(id)
-			source.fails(source.follow(target, true, 0), `small" get back readers`)
-		})
-	}
-}
-
 func TestBucketOfTheTargetPassesToNoOtherFolder(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx := t.Context()
@@ -483,25 +458,19 @@ func (s *testSite) rejoinUnsure(source *testSite) uint64 {
 	return id
 }
 
-func TestFailoverThatAsksHasChangedNothing(t *testing.T) {
+func TestRejoinThatAsksHasChangedNothing(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx, top := t.Context(), dfs.Ino(source.top)
 		private := must(source.fs.Mkdir(ctx, root, top, "private", 0o700)).Ino
 		must(source.fs.Mkdir(ctx, root, top, "d", 0o755))
-		earlier := target.now(id).Snapshot
-		check(source.fs.Rmdir(ctx, root, top, "d"))
-		must(source.fs.Mkdir(ctx, root, top, "d", 0o755))
 		target.now(id)
-		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}))
-		target.await(id, "the question", func(c *mirrorpb.Copy) bool { return strings.Contains(c.State.Error, `d" get back readers`) })
-		target.order(id, mirrorpb.ControlRequest_RESUME)
-		source.write("later", 1)
-		target.has(target.now(id).Snapshot, source.tree(0))
-
 		target.promote(id)
 		source.publish("/top")
 		check(source.fs.Rename(ctx, root, top, "d", private, "d", 0))
-		source.fails(source.follow(target, true, 0), `d" get back readers`)
+		back := source.follow(target, true, 0)
+		source.fails(back, "undoes changes")
+		source.order(back, mirrorpb.ControlRequest_REMOVE)
+		source.write("private/d/writable", 1)
 		if !bytes.Contains(source.settings(), []byte("box")) {
 			t.Error("the bucket has ended")
 		}
@@ -518,7 +487,7 @@ func TestRejoinAsksForAReplacedFolderAndForOtherBuckets(t *testing.T) {
 		check(source.fs.Rmdir(ctx, root, top, "d"))
 		must(source.fs.Mkdir(ctx, root, top, "d", 0o700))
 		back := source.follow(target, true, 0)
-		source.fails(back, `"d" get back readers`)
+		source.fails(back, "undoes changes")
 		source.fails(back, `"box", have other settings`)
 	})
 }

@@ -179,10 +179,6 @@ func TestOlderFilesGetNoGuestAndNoBucketOfAnotherFolder(t *testing.T) {
 		target.now(id)
 		req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: earlier}
 		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, req))
-		time.Sleep(70 * time.Second) // the worker's own next try is no answer
-		target.await(id, "the question", func(c *mirrorpb.Copy) bool { return strings.Contains(c.State.Error, "get back readers") })
-		target.has(0, source.tree(0))
-		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, req))
 		note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note
 		if got := string(target.settings()); strings.Contains(got, "slot") || !strings.Contains(got, "DateEquals") || !strings.HasPrefix(note, "2 settings") {
 			t.Errorf("the settings are %q, with the note %q", got, note)

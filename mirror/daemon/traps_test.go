@@ -199,6 +199,7 @@ func TestRejoinAfterAPurgeReadsEverything(t *testing.T) {
 		must(callAdmin(t.Context(), source.site, adminpb.AdminClient.Purge, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/small")}}))
 		target.promote(id)
 		back := source.follow(target, true, 0)
+		source.letRejoin(back)
 		source.has(source.now(back).Snapshot, target.tree(0))
 		source.promote(back)
 	})

@@ -102,7 +102,7 @@ func Import(ctx context.Context, fs *client.FS, spec transfer.Job, tell func(tra
 	if err == nil {
 		err = j.refuseOverlap(ctx)
 	}
-	if err != nil || j.asks() {
+	if err != nil || j.asks(false) {
 		return err
 	}
 	return j.run(ctx, from)
@@ -125,11 +125,14 @@ func (j *job) location() store.Location {
 }
 
 // asks reports whether the job must end here without any change. If the user confirms, it runs again.
-func (j *job) asks() bool {
-	if j.Confirmed || !j.targetHasFiles() {
+func (j *job) asks(goesBack bool) bool {
+	if goesBack {
+		j.note("warning: %s. To check them first, restore below a folder that only root can enter", transfer.GoesBack)
+	}
+	if j.Confirmed || !j.targetHasFiles() && !goesBack {
 		return false
 	}
-	j.tell(transfer.Event{Asks: true})
+	j.tell(transfer.Event{Asks: &transfer.Question{HasFiles: j.targetHasFiles()}})
 	return true
 }
 

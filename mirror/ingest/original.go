@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/internal/access"
 	"dfs/internal/cli"
+	"dfs/mirror/folder"
 )
 
 // The folders of a backup may still exist in the cluster, at their old places or elsewhere.
@@ -68,4 +69,34 @@ func (b *backup) targetIsAbove(ctx context.Context, top *entry) (bool, error) {
 		}
 	}
 	return false, err
+}
+
+// lookAtOriginal decides whether the target must be private: for the folders above the original, as they were, and unless
+// it is that original, for what keeps users from that today.
+func (b *backup) lookAtOriginal(ctx context.Context, top *entry) error {
+	today, err := b.pathToday(ctx, top.ID)
+	gates, closedBy := slices.Clone(b.above), []uint32(nil)
+	if len(today) > 0 && !b.inPlace {
+		var who string
+		if who, err = b.newReaderOf(ctx, &today[0], top); who != "" {
+			b.whyPrivate, closedBy = "the original keeps "+who+" out today", []uint32{0}
+		}
+		for _, a := range today[1:] {
+			g, failure := folder.GateAt(ctx, b.fs, &a)
+			gates, err = append(gates, g), cmp.Or(err, failure)
+		}
+	}
+	for _, g := range gates {
+		if !g.AdmitsAll(access.Exec) {
+			closedBy = append(closedBy, g.UID)
+		}
+	}
+	b.lookAbove(ctx, top.UID, closedBy)
+	return err
+}
+
+// goesBack reports whether the restore may undo what has taken a file from a reader since. Nothing can prove that it does not:
+// the file may have been copied to a private place, and removed.
+func (b *backup) goesBack(ctx context.Context) bool {
+	return b.ownIDs && !b.NewReaders && (b.inPlace || !b.isClosed(ctx, b.top, 0))
 }

@@ -1,8 +1,10 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -20,6 +22,7 @@ import (
 	"dfs/mirror/restic"
 	"dfs/mirror/settings"
 	"dfs/mirror/tree"
+	"dfs/object"
 	"dfs/proto/mirrorpb"
 )
 
@@ -45,7 +48,7 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 			}
 		}
 	}
-	err = b.walk(ctx, func(e *entry) error {
+	return b.walk(ctx, func(e *entry) error {
 		if e.Kind == tree.Leave || e.err != nil {
 			return nil
 		} else if e.Kind == tree.Put {
@@ -74,14 +77,6 @@ func (b *backup) refuseNewReaders(ctx context.Context, grants Grants) error {
 		}
 		return err
 	})
-	if err != nil || !b.inPlace {
-		return err
-	}
-	why, err := b.closedSince(ctx)
-	if why != "" {
-		return cli.Refusedf("%s, who would get the old files. %s", why, next)
-	}
-	return err
 }
 
 // refuseOpenFile keeps a restore from undoing what has closed a file since.
@@ -334,4 +329,28 @@ func (j *job) isClosed(ctx context.Context, at dfs.Attr, user uint32) bool {
 		at = parent
 	}
 	return true
+}
+
+// newReaderOf names somebody whom a file or folder keeps out, and its entry does not. Empty files have nothing to protect.
+func (j *job) newReaderOf(ctx context.Context, today *dfs.Attr, e *entry) (string, error) {
+	switch {
+	case today.Type() != e.Type(), folder.Unfinished(today):
+		return "", nil
+	case today.IsDir():
+		return folder.NewReader(ctx, j.fs, today, &e.Inode)
+	case !today.IsFile() || e.Size == 0:
+		return "", nil
+	}
+	g, err := folder.GateAt(ctx, j.fs, today)
+	if who := access.NewFileReader(g, folder.GateOf(&e.Inode)); who != "" || err != nil {
+		return who, err
+	}
+	if i := slices.IndexFunc(e.Xattrs, func(x tree.Xattr) bool { return x.Name == object.GrantsXattr }); i >= 0 {
+		now, err := j.fs.GetXattr(ctx, root, today.Ino, object.GrantsXattr)
+		if err != nil && !errors.Is(err, dfs.ENODATA) || bytes.Equal(now, e.Xattrs[i].Value) {
+			return "", err
+		}
+		return "the guests of its old S3 ACL", nil
+	}
+	return "", nil
 }

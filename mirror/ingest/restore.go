@@ -40,7 +40,7 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	if j.asks() {
+	if j.asks(b.goesBack(ctx)) {
 		return Restored{}, nil
 	}
 	if len(j.missing) == 0 && !j.NewReaders {
@@ -89,14 +89,13 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 // backup is a snapshot in a repository. Its reader reads ahead by itself.
 type backup struct {
 	*job
-	repo       *restic.Repo
-	snapshot   restic.Snapshot
-	settings   []byte
-	aboveToday []access.Gate // the folders above the original, from the top down
-	inPlace    bool          // the target is the original
-	lacks      [][]byte      // see settings.Lacks
-	lastNames  []string      // of the paths that it lacks or has excluded
-	saved      []uint64      // for leftOut: its inode numbers, in order
+	repo      *restic.Repo
+	snapshot  restic.Snapshot
+	settings  []byte
+	inPlace   bool     // the target is the original
+	lacks     [][]byte // see settings.Lacks
+	lastNames []string // of the paths that it lacks or has excluded
+	saved     []uint64 // for leftOut: its inode numbers, in order
 
 	keyFile string // by which spares knows the repository
 	asked   string // the folder in which it has last looked

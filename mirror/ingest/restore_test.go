@@ -124,7 +124,10 @@ func knowsWhereItsOriginalsAre(r *rig) {
 	must(r.fs.MkdirAll(ctx, root, r.at("site/hr/new"), 0o755))
 	restore("site/hr", "lies within")
 	r.is(r.fs.Rename(ctx, root, site, "hr", private, "hr", 0), nil)
-	restore("site", "has moved since")
+	r.spec.Confirmed = false
+	restore("site", "<nil>")
+	r.is(r.stat("site").Size, 0) // it has only asked, although the target is empty
+	r.spec.Confirmed = true
 	r.is(r.fs.Rename(ctx, root, private, "hr", site, "renamed", 0), nil)
 	restore("site", "<nil>")
 	r.is(errors.Join(r.fs.Rmdir(ctx, root, site, "hr"), r.fs.Rmdir(ctx, root, r.stat("").Ino, "site")), nil)

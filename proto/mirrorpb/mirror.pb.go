@@ -453,7 +453,6 @@ type DeltaRequest struct {
 	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
 	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
-	Locate        []uint64               `protobuf:"varint,13,rep,packed,name=locate,proto3" json:"locate,omitempty"`                      // by root: no changes, but the folders of these inodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -572,13 +571,6 @@ func (x *DeltaRequest) GetRuled() bool {
 	return false
 }
 
-func (x *DeltaRequest) GetLocate() []uint64 {
-	if x != nil {
-		return x.Locate
-	}
-	return nil
-}
-
 type Patterns struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	List          [][]byte               `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"`
@@ -683,7 +675,6 @@ type DeltaReply struct {
 	Purges        uint64                 `protobuf:"varint,3,opt,name=purges,proto3" json:"purges,omitempty"`     // while this stays the same, a request gets the same changes again
 	Shown         uint64                 `protobuf:"varint,4,opt,name=shown,proto3" json:"shown,omitempty"`       // the number of the top in the snapshot "to"
 	Replaced      bool                   `protobuf:"varint,5,opt,name=replaced,proto3" json:"replaced,omitempty"` // of a first page without content: the top's path leads to something else in "from"
-	Located       []*DeltaReply_Place    `protobuf:"bytes,6,rep,name=located,proto3" json:"located,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,13 +742,6 @@ func (x *DeltaReply) GetReplaced() bool {
 		return x.Replaced
 	}
 	return false
-}
-
-func (x *DeltaReply) GetLocated() []*DeltaReply_Place {
-	if x != nil {
-		return x.Located
-	}
-	return nil
 }
 
 // Change is a name that differs. Changes come depth first, from the ENTER of the top to its LEAVE.
@@ -3467,67 +3451,6 @@ func (x *ReportRequest) GetPromoted() bool {
 	return false
 }
 
-// Place is where an inode of locate is today, or the copy that mv has made of it.
-type DeltaReply_Place struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // in locate
-	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
-	Folder        uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DeltaReply_Place) Reset() {
-	*x = DeltaReply_Place{}
-	mi := &file_mirror_proto_msgTypes[31]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeltaReply_Place) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeltaReply_Place) ProtoMessage() {}
-
-func (x *DeltaReply_Place) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[31]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeltaReply_Place.ProtoReflect.Descriptor instead.
-func (*DeltaReply_Place) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3, 0}
-}
-
-func (x *DeltaReply_Place) GetIndex() uint32 {
-	if x != nil {
-		return x.Index
-	}
-	return 0
-}
-
-func (x *DeltaReply_Place) GetIno() uint64 {
-	if x != nil {
-		return x.Ino
-	}
-	return 0
-}
-
-func (x *DeltaReply_Place) GetFolder() uint64 {
-	if x != nil {
-		return x.Folder
-	}
-	return 0
-}
-
 type Settings_Quota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`     // as in the admin's Quota
@@ -3544,7 +3467,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3556,7 +3479,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3562,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3574,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3701,7 +3624,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3636,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3697,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3709,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3826,7 +3749,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[37]
+	mi := &file_mirror_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +3761,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[37]
+	mi := &file_mirror_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +3802,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[38]
+	mi := &file_mirror_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +3814,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[38]
+	mi := &file_mirror_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +3855,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xf8\x02\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xe0\x02\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3946,25 +3869,19 @@ const file_mirror_proto_rawDesc = "" +
 	"\ffrom_exclude\x18\n" +
 	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\x12\x1c\n" +
 	"\tpublished\x18\v \x01(\bR\tpublished\x12\x14\n" +
-	"\x05ruled\x18\f \x01(\bR\x05ruled\x12\x16\n" +
-	"\x06locate\x18\r \x03(\x04R\x06locate\"\x1e\n" +
+	"\x05ruled\x18\f \x01(\bR\x05ruled\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\fR\x05names\x12\x10\n" +
-	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb6\x02\n" +
+	"\x03off\x18\x02 \x01(\x04R\x03off\"\xb2\x01\n" +
 	"\n" +
 	"DeltaReply\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.dfs.mirror.v1.ChangeR\achanges\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.dfs.mirror.v1.CursorR\x04next\x12\x16\n" +
 	"\x06purges\x18\x03 \x01(\x04R\x06purges\x12\x14\n" +
 	"\x05shown\x18\x04 \x01(\x04R\x05shown\x12\x1a\n" +
-	"\breplaced\x18\x05 \x01(\bR\breplaced\x129\n" +
-	"\alocated\x18\x06 \x03(\v2\x1f.dfs.mirror.v1.DeltaReply.PlaceR\alocated\x1aG\n" +
-	"\x05Place\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\rR\x05index\x12\x10\n" +
-	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x16\n" +
-	"\x06folder\x18\x03 \x01(\x04R\x06folder\"\xa1\a\n" +
+	"\breplaced\x18\x05 \x01(\bR\breplaced\"\xa1\a\n" +
 	"\x06Change\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.dfs.mirror.v1.Change.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +
@@ -4377,7 +4294,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -4417,88 +4334,86 @@ var file_mirror_proto_goTypes = []any{
 	(*ClaimRequest)(nil),          // 35: dfs.mirror.v1.ClaimRequest
 	(*ClaimReply)(nil),            // 36: dfs.mirror.v1.ClaimReply
 	(*ReportRequest)(nil),         // 37: dfs.mirror.v1.ReportRequest
-	(*DeltaReply_Place)(nil),      // 38: dfs.mirror.v1.DeltaReply.Place
-	nil,                           // 39: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 40: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 41: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 42: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 43: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 44: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 45: dfs.mirror.v1.Settings.Aging
+	nil,                           // 38: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 39: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 40: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 41: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 42: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 43: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 44: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
 	9,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
 	8,  // 1: dfs.mirror.v1.DeltaRequest.from_exclude:type_name -> dfs.mirror.v1.Patterns
 	11, // 2: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
 	9,  // 3: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
-	38, // 4: dfs.mirror.v1.DeltaReply.located:type_name -> dfs.mirror.v1.DeltaReply.Place
-	0,  // 5: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
-	1,  // 6: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
-	12, // 7: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
-	13, // 8: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
-	3,  // 9: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	17, // 10: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
-	4,  // 11: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
-	19, // 12: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
-	20, // 13: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	39, // 14: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
-	23, // 15: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
-	14, // 16: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
-	14, // 17: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
-	15, // 18: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	22, // 19: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
-	19, // 20: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
-	19, // 21: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	23, // 22: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
-	5,  // 23: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
-	21, // 24: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
-	15, // 25: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	14, // 26: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
-	41, // 27: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	42, // 28: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
-	14, // 29: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	15, // 30: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	16, // 31: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	40, // 32: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	41, // 33: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	42, // 34: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	43, // 35: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	44, // 36: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	45, // 37: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	41, // 38: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
-	42, // 39: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
-	16, // 40: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 41: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	17, // 42: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	18, // 43: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	6,  // 44: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	16, // 45: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	18, // 46: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	23, // 47: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	20, // 48: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	7,  // 49: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	24, // 50: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	31, // 51: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	33, // 52: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	34, // 53: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	25, // 54: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	27, // 55: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
-	35, // 56: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	37, // 57: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	10, // 58: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	29, // 59: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	32, // 60: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	16, // 61: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	16, // 62: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	26, // 63: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	28, // 64: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
-	36, // 65: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	16, // 66: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	58, // [58:67] is the sub-list for method output_type
-	49, // [49:58] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	0,  // 4: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
+	1,  // 5: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
+	12, // 6: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
+	13, // 7: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
+	3,  // 8: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	17, // 9: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
+	4,  // 10: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
+	19, // 11: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
+	20, // 12: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
+	38, // 13: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	23, // 14: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
+	14, // 15: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
+	14, // 16: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
+	15, // 17: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
+	22, // 18: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	19, // 19: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
+	19, // 20: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
+	23, // 21: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	5,  // 22: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
+	21, // 23: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
+	15, // 24: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	14, // 25: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
+	40, // 26: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 27: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	14, // 28: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	15, // 29: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	16, // 30: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	39, // 31: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	40, // 32: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 33: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	42, // 34: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	43, // 35: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	44, // 36: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	40, // 37: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	41, // 38: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	16, // 39: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 40: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	17, // 41: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	18, // 42: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 43: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	16, // 44: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	18, // 45: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	23, // 46: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	20, // 47: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 48: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	24, // 49: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	31, // 50: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	33, // 51: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	34, // 52: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	25, // 53: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	27, // 54: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	35, // 55: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	37, // 56: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	10, // 57: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	29, // 58: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	32, // 59: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	16, // 60: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	16, // 61: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	26, // 62: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	28, // 63: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	36, // 64: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	16, // 65: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	57, // [57:66] is the sub-list for method output_type
+	48, // [48:57] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -4513,7 +4428,7 @@ func file_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   39,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

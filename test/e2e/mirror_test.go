@@ -42,15 +42,17 @@ func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
 	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; "
 	h.run(0, env+`echo secret >pw; mkdir -p top/d top/raw; mkdir -m 700 top/private top/volume; dfs quota set top/volume 1G
 		echo one | tee top/f top/d/f top/raw/f top/team; chown 7:8 top/team; chmod 640 top/team; setfacl -m u:9:r top/team; setfattr -n user.s3.acl -v {} top/f
-		dfs backup add top $V/r --exclude /raw; dfs backup restore $V/r open; test $(stat -c %a open) = 755`)
+		dfs backup add top $V/r --exclude /raw; dfs backup restore $V/r open -y; test $(stat -c %a open) = 755`)
 	for _, step := range [][2]string{
 		{"chmod 600 top/f", "chmod 644 top/f"}, {"chown 0 top/team", "chown 7 top/team"}, {"chgrp 0 top/team", "chgrp 8 top/team"},
 		{"setfacl -x u:9 top/team", "setfacl -m u:9:r top/team"}, {"setfattr -x user.s3.acl top/f", "setfattr -n user.s3.acl -v {} top/f"},
-		{"mv top/d/f top/private", "mv top/private/f top/d"}, {"chmod 700 top/d", "chmod 755 top/d"}, {"mv top/d top/volume", "mv top/volume/d top"},
+		{"chmod 700 top/d", "chmod 755 top/d"},
 	} {
-		h.run(0, env+step[0]+"; "+failsWith("dfs backup restore $V/r top -y", "add --allow-new-readers")+
-			"dfs backup restore $V/r beside; test $(stat -c %a beside) = 700; rm -r beside; "+step[1])
+		h.run(0, env+step[0]+"; "+failsWith("dfs backup restore $V/r top -y", "add --allow-new-readers")+step[1])
 	}
+	h.run(0, env+"mv top/d/f top/volume; "+failsWith("dfs backup restore $V/r top", "lost access since")+failsWith("dfs backup restore $V/r beside", "lost access since")+
+		`test ! -e beside -a ! -e top/d/f; mkdir -m 700 check; dfs backup restore $V/r check/top; test -s check/top/d/f
+		chmod 700 top; dfs backup restore $V/r beside -y; test $(stat -c %a beside) = 700; chmod 755 top`)
 	h.run(0, env+"mv top/raw top/volume/old; mkdir top/raw top/new; dfs backup restore $V/r top --delete -y; test -s top/volume/old/f -a ! -e top/new")
 }
 
@@ -115,11 +117,11 @@ END
 		dfs snapshot create two; dfs diff --root /site --since one --until two --ranges -o json | grep '"large".*8192,5'
 		dfs backup now site; dfs backup verify site; dfs status | grep '^backup  */site .* old'; test $(ls site/.dfs-snapshots | grep -c for-diff) = 0
 		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
-		dfs backup restore $V/site restored --password-file pw; same site restored; dfs quota list | grep restored
+		dfs backup restore $V/site restored --password-file pw -y; same site restored; dfs quota list | grep restored
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
 		`+failsWith("dfs backup restore $V/site restored --password-file pw --settings", "not confirmed")+`
 		dfs quota list | grep "restored.*7.0 GiB"
-		dfs backup restore $V/site lost/e --only e --password-file pw; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
+		dfs backup restore $V/site lost/e --only e --password-file pw -y; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
 		cp -a $V/site $V/linked; mv $V/linked/data own/packs; ln -s $PWD/own/packs $V/linked/data
 		`+failsWith("dfs backup restore $V/linked own --password-file pw --delete --yes", "overlap")+`
 		ln -s $PWD/own/packs $V/out/e/packs; `+failsWith("dfs import $V/out/e own --delete --yes", "symlink into the target")+`
@@ -127,7 +129,7 @@ END
 		dfs status | grep BACKUP_DIFFERS
 		restic --no-cache -r $V/site -p pw rebuild-index; dfs backup now site || true; dfs backup verify site`,
 		env+`mkdir -p ann/mail; chmod 700 ann; dfs backup add ann/mail $V/mail --password-file pw
-		for to in open ann/again; do dfs backup restore $V/mail $to --password-file pw; done; test "$(stat -c %a open ann/again | xargs)" = "700 755"
+		for to in open ann/again; do dfs backup restore $V/mail $to --password-file pw -y; done; test "$(stat -c %a open ann/again | xargs)" = "700 755"
 		dfs snapshot create swap; mv ann/mail ann/old; mv ann/again ann/mail; dfs diff ann/old --since swap; `+failsWith("dfs diff ann/mail --since swap", "something else")+
 			`rm -r ann; mkdir -p ann/mail; `+failsWith("dfs diff ann/mail --since swap", "something else"),
 		env+"dfs backup add ann/mail $V/mail --password-file pw; "+failsWith("dfs backup remove --root /ann/mail --yes", "2 entries"),
@@ -150,8 +152,10 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 		failsWith("touch $B/site/new", "Read-only")+failsWith("dd if=token of=$B/site/append conv=notrunc", "Read-only")+changeSite+`
 		dfs mirror now $B/site; dfs mirror verify $B/site; same site $B/site; dfs auth token --masters $MB --role mirror --path /site -o name >token; `+
 		failsWith("dfs mirror add $MB site --token-file token --rejoin", "promote it first")+`echo unsent >site/unsent
+		`+failsWith("dfs mirror promote $B/site --at $(ls $B/site/.dfs-snapshots | grep -m 1 ^mirror)", "lost access since")+`
 		dfs mirror promote $B/site; sleep 1; cat $B/site/.dfs-snapshots/@latest/d/moved; echo new >$B/site/new
-		dfs mirror add $MB site --token-file token --rejoin >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
+		dfs mirror add $MB site --token-file token --rejoin 2>out && exit 1; eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
+		dfs mirror accept site >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
 		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
 		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))
 }
@@ -215,4 +219,31 @@ func TestDatabasesStartAfterAPromotionInTheMiddleOfARound(t *testing.T) {
 		t.Errorf("sums that must be the same: %q", f)
 	}
 	p.ctl(to, "stop")
+}
+
+func TestCopiesKeepLongKeysOfLinkedAndReplacedObjects(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	b.startMirror()
+	_, source := a.localS3(t)
+	_, target := b.localS3(t)
+	long := "/" + strings.Repeat("l", 300)
+	for _, folder := range []string{"linked", "replaced"} {
+		must(t, source.Put("box/site/"+folder+long, []byte("text")))
+	}
+	a.run(0, `export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /box/site -o name >token
+		cd box/site; mkdir twin; ln linked/.s3-* twin; for n in 0 1 2 3 4 5 6 7; do ln linked/.s3-* $n; done; printf text >new`)
+	b.run(0, `dfs mirror add `+a.addrs[0]+` box/mirror --token-file `+a.dir+`/token`)
+	a.run(0, "cd box/site; mv new replaced/.s3-*")
+	b.run(0, "S="+a.dir+"/box/site; dfs mirror now box/mirror; dfs import $S box/import --manifest "+t.TempDir()+"; cp -a $S box/cp")
+	listing, err := target.Get("box?list-type=2")
+	must(t, err)
+	for _, program := range []string{"mirror/", "import/", "cp/"} {
+		for _, folder := range []string{"linked", "twin", "replaced"} {
+			key := program + folder + long
+			if got, err := target.Get("box/" + key); string(got) != "text" || !strings.Contains(string(listing), key) {
+				t.Errorf("%.20s is not listed, or has %q: %.80v", key, got, err)
+			}
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/transfer"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
@@ -18,6 +19,7 @@ import (
 
 func (g *verbs) newPromote() *cobra.Command {
 	var at string
+	var yes bool
 	cmd := g.onCopies(&cobra.Command{
 		Use:   "promote",
 		Short: "Make a mirror writable, and stop following its source",
@@ -32,20 +34,27 @@ At a demoted source, this makes the folder writable again.`,
 			return fmt.Errorf("it was promoted already, and this sets nothing again. What was left then is for you to mend: %s", list[0].State.Note)
 		}
 		for _, c := range list {
-			if err := g.promote(cmd, c, at); err != nil {
+			if err := g.promote(cmd, c, at, yes); err != nil {
 				return err
 			}
 		}
 		return g.show(cmd, list...)
 	})
 	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back")
 	return cmd
 }
 
-func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string) (err error) {
+func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes bool) (err error) {
 	req, hints := &mirrorpb.ControlRequest{Copy: c.Id, Verb: mirrorpb.ControlRequest_PROMOTE}, cmd.ErrOrStderr()
 	if cmd.Flags().Changed("at") {
 		if req.Snapshot, err = g.snapshotAt(cmd.Context(), c, at); err != nil {
+			return err
+		}
+	}
+	if req.Snapshot != 0 && req.Snapshot != c.State.Snapshot {
+		fmt.Fprintf(hints, "warning: %s.\n", transfer.GoesBack)
+		if err := command.Confirm(cmd, yes); err != nil {
 			return err
 		}
 	}

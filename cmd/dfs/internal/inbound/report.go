@@ -26,7 +26,7 @@ type report struct {
 	*options
 	cmd      *cobra.Command
 	view     view
-	asks     bool
+	asks     *transfer.Question
 	shown    time.Time
 	openLine bool
 }
@@ -69,8 +69,8 @@ func (r *report) add(l *list, i *transfer.Item) (at string) {
 func (r *report) show(e *transfer.Event) {
 	r.clearLine()
 	switch v, out, hints := &r.view, r.cmd.OutOrStdout(), r.cmd.ErrOrStderr(); {
-	case e.Asks:
-		r.asks = true
+	case e.Asks != nil:
+		r.asks = e.Asks
 	case e.Lost != nil:
 		fmt.Fprintf(hints, "not kept: %s: %s\n", r.add(&v.Problems, e.Lost), cli.Plain(e.Lost.Text))
 	case e.Planned != nil:

@@ -40,7 +40,7 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 	}
 	o.job.Confirmed = o.yes || o.job.DryRun || o.verb == transfer.Import && !o.job.Delete
 	r := newReport(cmd, o, target)
-	if err = o.start(ctx, program, r.show); err == nil && r.asks {
+	if err = o.start(ctx, program, r.show); err == nil && r.asks != nil {
 		plan := "files that differ are replaced"
 		if o.job.Settings {
 			plan += ", as are quotas, rules of history and buckets"
@@ -48,7 +48,9 @@ func (o *options) run(cmd *cobra.Command, args []string) error {
 		if o.job.Delete {
 			plan += ", and all that the source lacks is removed"
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s is not empty: %s. --dry-run lists them.\n", cli.Printable(target), plan)
+		if r.asks.HasFiles {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s is not empty: %s. --dry-run lists them.\n", cli.Printable(target), plan)
+		}
 		if err = command.Confirm(cmd, false); err == nil {
 			o.job.Confirmed, r = true, newReport(cmd, o, target)
 			err = o.start(ctx, program, r.show)
