@@ -66,6 +66,7 @@ type Cache struct {
 
 	mu     sync.Mutex
 	chunks map[name]*entry
+	warmUp warmUp
 	order  order.List[*entry] // those with pages that are not pinned, the least recently used first
 	stats  Stats
 	purged uint64 // the last purge that a map has told of
@@ -265,6 +266,9 @@ func (c *Cache) Warm(ctx context.Context, r Record, from, to int, w Warming, fet
 	var data []byte
 	var err error
 	wanted := r.pageRange(from, to) // fetch may bring more
+	if err := c.claim(ctx, r.name(), wanted, w.Since); err != nil {
+		return err
+	}
 	if c.use(r.name(), wanted) {
 		brief, cancel := context.WithTimeoutCause(ctx, orderWait, errLate)
 		defer cancel()

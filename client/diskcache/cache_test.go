@@ -336,3 +336,23 @@ func TestFailedWarmUpEndsOnlyItsOwnPins(t *testing.T) {
 		}
 	})
 }
+
+func TestWarmEvictsTheNeighboursOfItsFiles(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := start(t, disk.OS(), t.TempDir(), 7*recordBytes/2)
+		var r [6]Record
+		for i := range r {
+			r[i] = record(0)
+			r[i].At += uint32(i) << 17
+		}
+		err := errors.Join(c.warm(r[0], Warming{Pin: true}), c.warm(r[1], Warming{}), c.warm(r[2], Warming{}))
+		time.Sleep(time.Second)
+		w := Warming{Since: time.Now()}
+		if err = errors.Join(err, c.warm(r[2], w), c.warm(r[3], w)); err != nil || !errors.Is(c.warm(r[4], w), ErrFull) {
+			t.Errorf("want room for two records beside the pinned one: %v", err)
+		}
+		if !c.has(r[0]) || c.has(r[1]) || !c.has(r[2]) || !c.has(r[3]) {
+			t.Error("want the pinned record, and those of the last warm-up")
+		}
+	})
+}

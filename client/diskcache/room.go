@@ -87,6 +87,13 @@ func (c *Cache) makeRoom(ctx context.Context, bytes int64, since time.Time) erro
 			c.stats.Used += bytes
 		}
 		c.mu.Unlock()
+		if !fits && oldest == nil {
+			if trimmed, err := c.trimNext(ctx, since); err != nil {
+				return err
+			} else if trimmed {
+				continue
+			}
+		}
 		switch {
 		case fits:
 			return nil
