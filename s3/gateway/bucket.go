@@ -140,9 +140,9 @@ func (r *request) followHome() error {
 	if _, err := r.store.Buckets(r.ctx); err != nil { // the leader updates all paths first
 		return err
 	}
-	k, err := r.accessKey(r.caller.Id)
-	if k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
-		return cmp.Or(err, errDenied)
+	k, err := r.freshKey()
+	if err != nil {
+		return err
 	}
 	r.caller = k
 	return nil

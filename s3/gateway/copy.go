@@ -121,9 +121,8 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			o, err = r.join(t, digest, from, same && !from.Old)
 		} else if err == nil && home != 0 {
 			err = r.bringBack(o, home)
-		} else if err == nil && r.lock != nil {
-			o.Stored = from.Stored
-			err = r.protect(o)
+		} else if err == nil && o.Version != 0 && r.needLocks() == nil { // the bucket's default may have locked it
+			err = r.protect(o.Version)
 		}
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)

@@ -228,7 +228,7 @@ func (r *request) amend(change *metapb.ObjectChange) error {
 		err = r.bucket.Amend(r.ctx, r.key, o.Version, change)
 	}
 	if err == nil && (change.Lock.GetHold() || change.Lock.GetMode() != 0) {
-		err = r.protect(o)
+		err = r.protect(o.Version)
 	}
 	if errors.Is(err, dfs.EMLINK) {
 		return refusal(http.StatusConflict, "InvalidObjectState", "A folder or a file with hard links cannot get a lock: put the object again, with the lock in its headers.")

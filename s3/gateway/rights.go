@@ -195,10 +195,8 @@ func (r *request) authorize() (err error) {
 // reauthorize checks the key and the bucket again at the end of a body. A client can hold that back for days.
 func (r *request) reauthorize() error {
 	if r.caller != nil {
-		if k, err := r.accessKey(r.caller.Id); k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
-			return cmp.Or(err, denied("The key has ended during this request."))
-		} else if !bytes.Equal(k.Policy, r.caller.Policy) {
-			return denied("The policy of the key has changed during this request.")
+		if _, err := r.freshKey(); err != nil {
+			return err
 		}
 	}
 	if r.bucket == nil {
@@ -282,10 +280,21 @@ func (r *request) followKey() bool {
 	if r.caller == nil {
 		return false
 	}
-	k, _ := r.accessKey(r.caller.Id) // after a failure, the caller is a guest
-	moved := k != nil && k.Made == r.caller.Made && k.Secret == r.caller.Secret && !bytes.Equal(k.Actor.GetPath(), r.caller.Actor.GetPath())
+	k, err := r.freshKey() // after a failure, the caller is a guest
+	moved := err == nil && !bytes.Equal(k.Actor.GetPath(), r.caller.Actor.GetPath())
 	if moved {
 		r.caller = k
 	}
 	return moved
+}
+
+// freshKey reads the caller's key again. It fails if the request was admitted by another secret or policy.
+func (r *request) freshKey() (*metapb.AccessKey, error) {
+	k, err := r.accessKey(r.caller.Id)
+	if k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
+		return nil, cmp.Or(err, denied("The key has ended during this request."))
+	} else if !bytes.Equal(k.Policy, r.caller.Policy) {
+		return nil, denied("The policy of the key has changed during this request.")
+	}
+	return k, nil
 }

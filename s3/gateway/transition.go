@@ -61,7 +61,11 @@ func (r *request) homeOf(o original) (dfs.Layout, error) {
 }
 
 // protect gives a version that has got a lock the redundancy back which a transition has taken.
-func (r *request) protect(o *objects.Object) error {
+func (r *request) protect(version object.VersionID) error {
+	o, err := r.bucket.CopiedTo(r.key).FindVersion(r.ctx, r.key, version, false) // so the leader looks at all its extents
+	if err != nil || !o.Lock.GetHold() && o.Lock.GetMode() == 0 {
+		return err
+	}
 	home, err := r.homeOf(original{o, r.bucket, r.key})
 	if err != nil || home == 0 || o.Stored.Parity() >= home.Parity() {
 		return err

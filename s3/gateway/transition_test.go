@@ -206,15 +206,23 @@ func TestLockedVersionLosesNoRedundancy(t *testing.T) {
 	sum := md5.Sum(data)
 	must(t, s.root.Put("vault", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true"),
 		s.root.Put("vault/held", data, "X-Amz-Object-Lock-Legal-Hold", "ON", "Content-MD5", base64.StdEncoding.EncodeToString(sum[:])),
-		s.root.Put("vault/z", data), s.root.Put("vault?lifecycle", rulesOf(atOnce)), s.sweepLater())
+		s.root.Put("vault/y", data), s.root.Put("vault/z", data), s.root.Put("vault?lifecycle", rulesOf(atOnce)), s.sweepLater())
 	s.awaitMove("vault/z")
-	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD_IA")
+	s.awaitMove("vault/y")
+	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD_IA STANDARD_IA")
 
 	// A later lock brings the data back, also that of an old version.
 	id, hold := versionFrom(t, s.root, http.MethodHead, "vault/z", ""), []byte("<LegalHold><Status>ON</Status></LegalHold>")
 	sum = md5.Sum(hold)
 	must(t, s.root.Put("vault/z", nil), s.root.Put("vault/z?legal-hold&versionId="+id, hold, "Content-MD5", base64.StdEncoding.EncodeToString(sum[:])))
-	shows(t, s.root, "vault?versions", "StorageClass", "STANDARD STANDARD STANDARD")
+	shows(t, s.root, "vault?versions", "StorageClass", "STANDARD STANDARD_IA STANDARD STANDARD")
+
+	// So does the bucket's default, for a copy onto itself.
+	rule := []byte("<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>")
+	sum = md5.Sum(rule)
+	must(t, s.root.Put("vault?object-lock", rule, "Content-MD5", base64.StdEncoding.EncodeToString(sum[:])),
+		s.root.Put("vault/y", nil, "X-Amz-Copy-Source", "vault/y", "X-Amz-Metadata-Directive", "REPLACE"))
+	shows(t, s.root, "vault", "StorageClass", "STANDARD STANDARD STANDARD")
 }
 
 // A file with hard links gets a new one, which takes long if its bytes have another layout.
