@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
@@ -16,6 +18,7 @@ import (
 	"dfs/meta/keys"
 	"dfs/object"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // Access keys and buckets have a path, and from meta.TrustLevel on also the inode of its folder. When that folder moves, the path
@@ -49,10 +52,11 @@ func (l *Leader) open(v meta.View, s *keys.Scope) (*keys.Bucket, error) {
 }
 
 func (l *Leader) followLoop() {
+	l.followFirst(l.term.Context(), &metapb.RegistryPage{}) // the last leader may have died just after a rename
 	for ctx := l.term.Context(); ctx.Err() == nil; {
 		select {
 		case <-l.moves:
-			l.follow(ctx, move{})
+			_ = l.follow(ctx, move{})
 			wait.For(ctx, followPause)
 		case <-ctx.Done():
 		}
@@ -71,11 +75,20 @@ func (m move) apply(at string) string {
 
 // Renamed follows a rename at once. If the folder were removed first, its keys and buckets would go to whoever has its old path by then.
 // An import that replaces a folder means just that.
-func (l *Leader) Renamed(ctx context.Context, op *meta.Rename) {
+// It fails only if this master may no longer lead. The mount then repeats the rename, and the next leader follows it.
+func (l *Leader) Renamed(ctx context.Context, op *meta.Rename) error {
+	err := l.group.Failure(l.followRename(ctx, op))
+	if _, _, deposed := rpc.IsNotLeader(err); deposed || status.Code(err) == codes.Unavailable {
+		return err
+	}
+	return nil
+}
+
+func (l *Leader) followRename(ctx context.Context, op *meta.Rename) error {
 	all, err := l.allRoots(ctx)
 	swaps := op.Flags&dfs.RenameExchange != 0
 	if err != nil || !all.names[op.Name] && !(swaps && all.names[op.NewName]) || workfolder.IsStaged(op.Parent, op.Name) {
-		return
+		return err
 	}
 	var m move
 	err = l.group.Node().Frozen(func(v meta.View) error {
@@ -91,15 +104,16 @@ func (l *Leader) Renamed(ctx context.Context, op *meta.Rename) {
 		m = move{m.to, m.from}
 	}
 	if err == nil && all.ways[m.from] {
-		l.follow(ctx, m)
+		err = l.follow(ctx, m)
 	}
+	return err
 }
 
 // removedName stands for the target folder of a rename, if the same request has removed that too.
 const removedName = ".dfs-removed"
 
-// follow updates the entries whose folders have moved. It only logs a failure: requests are right without it while those folders exist.
-func (l *Leader) follow(ctx context.Context, last move) {
+// follow updates the entries whose folders have moved. It logs a failure. Requests are right without it while those folders exist.
+func (l *Leader) follow(ctx context.Context, last move) error {
 	var stale []meta.Entry
 	err := l.group.ReadLong(ctx, func(v meta.View) error {
 		look := func(e meta.Entry) (bool, error) {
@@ -122,6 +136,7 @@ func (l *Leader) follow(ctx context.Context, last move) {
 		}))
 	}
 	l.term.Log("cannot update the paths of S3 keys and buckets", err)
+	return err
 }
 
 // followed returns the next revision of an entry, if it needs one.
@@ -171,7 +186,7 @@ func folderAt(v meta.View, path string) (uint64, error) {
 // followFirst is follow before the first page of a listing.
 func (l *Leader) followFirst(ctx context.Context, page *metapb.RegistryPage) {
 	if l != nil && page.From == 0 && l.isNewest() {
-		l.follow(ctx, move{})
+		_ = l.follow(ctx, move{})
 	}
 }
 

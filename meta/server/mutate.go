@@ -281,7 +281,9 @@ func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateR
 				r.Errno = dfs.EBUSY
 			}
 		} else if is && r.Errno == dfs.OK {
-			l.objects.Renamed(l.ctx, op)
+			if err := l.objects.Renamed(l.ctx, op); err != nil {
+				return nil, err
+			}
 		}
 		m.applied(i, r, out)
 	}
