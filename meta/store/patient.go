@@ -1,6 +1,8 @@
 package store
 
 import (
+	"io/fs"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -11,6 +13,15 @@ type patientFS struct {
 }
 
 func (p *patientFS) Unwrap() vfs.FS { return p.FS }
+
+// Stat keeps out of the working folder, which may be on a mount that waits for this master. Pebble 2.1 leaves its own
+// folder out when it asks for the sizes of obsolete files.
+func (p *patientFS) Stat(name string) (vfs.FileInfo, error) {
+	if p.PathBase(name) == name {
+		return nil, fs.ErrNotExist
+	}
+	return p.FS.Stat(name)
+}
 
 // open opens a file for writes.
 func (p *patientFS) open(do func() (vfs.File, error)) (vfs.File, error) {

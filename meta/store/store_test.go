@@ -573,3 +573,27 @@ func TestFlushedRowsOutliveAFailedSyncBefore(t *testing.T) {
 		t.Error("no start read what the failed sync had left: the test shows nothing")
 	}
 }
+
+// absoluteFS fails its test for a look at the working folder.
+type absoluteFS struct {
+	disk.FS
+	t *testing.T
+}
+
+func (a absoluteFS) Stat(name string) (disk.Info, error) {
+	if !filepath.IsAbs(name) {
+		a.t.Errorf("stat of %q", name)
+	}
+	return a.FS.Stat(name)
+}
+
+func TestOpenIgnoresTheWorkingFolder(t *testing.T) {
+	fs := absoluteFS{disk.NewMem(), t}
+	for range 2 {
+		s, err := Open(fs, "/m", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustClose(t, s)
+	}
+}
