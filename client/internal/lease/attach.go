@@ -165,7 +165,9 @@ func (l *Table) Renew(term uint64, until int64) {
 //
 // +checklocks:l.Mu
 func (l *Table) keepLocked(at RequestTime, n *Entry, g *metapb.Lease) {
-	if !l.accepts(n.Ino, at) {
+	// The new leader's recall may have overtaken its reply. It waits for the rest of a write, which needs the lease.
+	awaited := n.Writes() && n.Recalled() && (n.Pins > 0 || n.Parts != nil)
+	if !awaited && !l.accepts(n.Ino, at) {
 		return
 	}
 	n.step(stepOf(&metapb.Lease{Exclusive: true, Stripes: n.Stripes})) // the new leader does not know the ranges

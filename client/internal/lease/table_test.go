@@ -136,3 +136,25 @@ func TestRequestsWaitForTheirQueuedChangesOnly(t *testing.T) {
 		}
 	}
 }
+
+func TestRecallThatOvertakesTheAttachWaitsForTheRestOfAWrite(t *testing.T) {
+	for _, writing := range []bool{true, false} {
+		l := loneTable()
+		granted := func(term uint64) []*metapb.Lease {
+			return []*metapb.Lease{{Ino: 7, Serial: term<<termShift + 1, Exclusive: true}}
+		}
+		l.Attach(1, 1, l.RequestTime(), nil, forgetNothing)
+		l.CacheLeases(l.RequestTime(), granted(1))
+		l.Detach()
+		at := l.RequestTime()
+		l.Mu.Lock()
+		n := l.BeginRecall(7, granted(2)[0].Serial)
+		if writing {
+			n.Parts = AwaitParts(nil, func() bool { return true })
+		}
+		l.Mu.Unlock()
+		if l.Attach(2, 1, at, granted(2), forgetNothing); l.StillHeld(n) != writing || l.Exclusive(7) {
+			t.Errorf("between two parts: %v, held: %v, usable for new changes: %v", writing, l.StillHeld(n), l.Exclusive(7))
+		}
+	}
+}
