@@ -371,3 +371,24 @@ func TestGuidedDiffPairsHardLinksAsAWalkDoes(t *testing.T) {
 	fill(first+2, first+3)
 	h.checkDiff(dfs.RootIno, from, h.own(&PutSnapshot{Name: "after", By: "admin"}).Token)
 }
+
+func TestPurgeSlowsOnlyTheDeltasOfItsSubvolume(t *testing.T) {
+	h := newHistory(t, 1)
+	h.own(&SetLevel{Level: TrustLevel, Program: "v"})
+	first := dfs.Ino(h.do(&GrantIDs{Inodes: true}).Inodes.From)
+	areas, before := []dfs.Ino{first, first + 1}, map[dfs.Ino]uint64{}
+	for _, area := range areas {
+		h.do(&Create{Parent: dfs.RootIno, Name: fmt.Sprint(area), Ino: area, Mode: dfs.TypeDir | 0o755})
+		h.own(&PutArea{Ino: area})
+		h.own(&PutArea{Ino: area, Done: true})
+		h.do(&Create{Parent: area, Name: "f", Ino: area + 2, Mode: dfs.TypeFile | 0o644})
+		before[area] = h.own(&PutSnapshot{Name: "before", By: "admin", Area: area, Path: fmt.Sprint("/", area)}).Token
+		h.commit(FileCommit{Ino: area + 2}, 0, []int{1})
+	}
+	h.own(&Purge{Ino: first + 2})
+	for _, area := range areas {
+		if guided := h.checkDelta(area, before[area], h.own(&PutSnapshot{Name: "after", By: "admin", Area: area, Path: fmt.Sprint("/", area)}).Token); guided != (area != first) {
+			t.Errorf("subvolume %d: guided: %v", area-first, guided)
+		}
+	}
+}

@@ -39,6 +39,7 @@ const (
 	CopyTable         = 41 // by id: backups and mirrors
 	CopySettingsTable = 42 // by the id of a mirror, plus a count: the parts of its source's settings
 	ForeignTable      = 43 // by area: a marker, while it is a mirror
+	PurgedTable       = 44 // by area: its revision is the first snapshot after a purge. The state writes it itself
 )
 
 // Bounds of entries.

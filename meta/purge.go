@@ -41,14 +41,13 @@ func (o *Purge) apply(tx *tx) (Reply, error) {
 		}
 	}
 	for _, v := range versions {
+		if tx.memo.Indexed != 0 { // the index has lost the file's changes
+			err = cmp.Or(err, tx.putEntry(&Entry{Table: PurgedTable, Key: uint64(v.Area), Revision: tx.memo.LastSnapshot + 1, Value: []byte{1}}))
+		}
 		prefixes := v.Prefixes()
 		for _, p := range prefixes[1:] {
 			err = cmp.Or(err, tx.t.Set(append(row.Key0(row.KindPurge), p[:]...), (&row.Purging{UpTo: tx.memo.LastSnapshot, From: p[:]}).Encode(nil)))
 		}
-	}
-	if err == nil && tx.memo.Indexed != 0 { // the index has lost the file's changes
-		tx.memo.Indexed = tx.memo.LastSnapshot + 1
-		err = tx.use(0)
 	}
 	if err == nil && in != nil && in.Trashed != 0 {
 		err = tx.freeTrashed(in)

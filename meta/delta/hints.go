@@ -1,6 +1,7 @@
 package delta
 
 import (
+	"cmp"
 	"math"
 
 	"dfs"
@@ -11,8 +12,7 @@ import (
 // Hints returns a guide for a caller with its own idea of a difference: it leads to each inode that has changed in any way. It is
 // nil if there can be none, or if a snapshot may leave out names, since only a full walk meets all of those.
 func Hints(now meta.View, k Key, stop func() error) (query.Guide, error) {
-	features, err := now.Features()
-	if err != nil || features.Indexed == 0 || min(k.From, k.To) < features.Indexed {
+	if indexed, err := k.indexedFrom(now); err != nil || indexed == 0 || min(k.From, k.To) < indexed {
 		return nil, err
 	}
 	for _, v := range []meta.View{now.At(k.From), now.At(k.To)} {
@@ -23,6 +23,31 @@ func Hints(now meta.View, k Key, stop func() error) (query.Guide, error) {
 	p := New(k, stop)
 	p.anyChange = true
 	return p.newGuide(now)
+}
+
+// indexedFrom returns the first snapshot from which on the index of old rows has each change; 0: none. A purge drops rows of
+// the index, which matters only if one of the two snapshots had the file.
+func (k Key) indexedFrom(now meta.View) (uint64, error) {
+	features, err := now.Features()
+	first := features.Indexed
+	for _, number := range []uint64{k.From, k.To} {
+		if number == 0 || err != nil {
+			continue
+		}
+		s, gone := now.Snapshot(number)
+		err = cmp.Or(gone, now.EachEntry(meta.PurgedTable, 0, func(e meta.Entry) (bool, error) {
+			if e.Revision <= max(first, min(cmp.Or(k.From, k.To), k.To)) {
+				return true, nil
+			}
+			had, err := now.Covers(&s, dfs.Ino(e.Key))
+			a, areaErr := now.AreaRow(dfs.Ino(e.Key))
+			if had || e.Key != 0 && (a == nil || a.Gone) { // it is not known any more where that was
+				first = e.Revision
+			}
+			return true, cmp.Or(err, areaErr)
+		}))
+	}
+	return first, err
 }
 
 // isWhole reports whether a snapshot has the inodes of all names in its folders, except for purged ones.

@@ -26,7 +26,7 @@ type Pair struct {
 	stop       func() error
 	anyChange  bool // see Hints
 	scouted    bool
-	indexed    uint64 // row.Features.Indexed at that time
+	indexed    uint64 // Key.indexedFrom at that time
 	guide      guide  // nil: none
 	subfolders map[version]map[dfs.Ino]named
 	listed     int                            // names in subfolders
@@ -65,21 +65,21 @@ func (p *Pair) Page(now meta.View, who Caller, req *mirrorpb.DeltaRequest, limit
 	if w.to, top.in, shown, err = p.open(now, who, p.To); p.From != 0 {
 		w.from, top.was, _, fromErr = p.open(now, who, p.From)
 	}
-	features, featuresErr := now.Features()
-	if err = cmp.Or(err, fromErr, featuresErr); err != nil {
+	indexed, indexErr := p.indexedFrom(now)
+	if err = cmp.Or(err, fromErr, indexErr); err != nil {
 		return nil, err
 	} else if top.in == nil {
 		return nil, dfs.ENOENT
 	}
-	if w.based = top.was != nil; !p.scouted || p.indexed != features.Indexed {
-		if p.guide = nil; w.based && features.Indexed != 0 && min(p.From, p.To) >= features.Indexed {
+	if w.based = top.was != nil; !p.scouted || p.indexed != indexed {
+		if p.guide = nil; w.based && indexed != 0 && min(p.From, p.To) >= indexed {
 			if p.guide, err = p.newGuide(now); err != nil {
 				return nil, err
 			}
 		}
-		p.scouted, p.indexed = true, features.Indexed
+		p.scouted, p.indexed = true, indexed
 	}
-	w.out.Purges, w.out.Shown = features.Indexed, uint64(shown)
+	w.out.Purges, w.out.Shown = indexed, uint64(shown)
 	w.out.Replaced = !req.Content && req.After == nil && p.From != 0 && p.replaced(now.At(p.From), now.At(p.To), top.in)
 	if err = w.top(top); err != nil && !errors.Is(err, errFull) {
 		return nil, err

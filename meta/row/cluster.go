@@ -44,7 +44,7 @@ func (e *NewerError) Error() string {
 type Features struct {
 	Rules        dfs.Rules
 	LastSnapshot uint64
-	Indexed      uint64 // from this snapshot on, the index of old rows has each change; 0: from none
+	Indexed      uint64 // from this snapshot on, the index of old rows has each change but purged ones; 0: from none
 }
 
 // Encode appends the stored value to b.
