@@ -16,6 +16,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/mirror/settings"
+	"dfs/mirror/tree"
 	"dfs/mirror/verify"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
@@ -44,6 +45,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
 	var purged string
+	unflushed := to.Base.GetUnflushed()
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		all, i, err := w.findSnapshot(ctx, c.PromoteTo)
 		if err != nil {
@@ -56,7 +58,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		if encoded, dropped, err = w.withoutMoved(ctx, all, encoded); err != nil {
 			return err
 		}
-		to.Undone, w.purged = w.common(), func(path string) { purged = path }
+		to.Undone, unflushed, w.purged = w.common(), all[i].Unflushed, func(path string) { purged = path }
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, all[i].Name, moment.UnixNano(), nil, true
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
@@ -92,8 +94,14 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		s.Note = strings.ToValidUTF8(fmt.Sprintf("%d settings of the source are not set (see the log of dfs-mirror), such as %v", len(refused), err), "?")
 	}
 	noteFirst := func(text string) { s.Note = strings.TrimSuffix(text+"; "+s.Note, "; ") }
+	if unflushed {
+		noteFirst("a mount of the source had not written back, so files that it was rewriting may be short or empty: earlier snapshots have them")
+	}
 	if purged != "" {
 		noteFirst(fmt.Sprintf("purged files have not come back, such as %.200q", purged))
+	}
+	if id, err := w.fs.GetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), tree.RestoringXattr); err == nil {
+		noteFirst(fmt.Sprintf("its source had only a part of the backup %.8q: repeat that restore here", id))
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
 		noteFirst(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q", lacks))

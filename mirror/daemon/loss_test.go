@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"dfs"
+
 	"google.golang.org/protobuf/proto"
 
 	"dfs/client"
@@ -14,6 +16,7 @@ import (
 	"dfs/mirror/ingest"
 	"dfs/mirror/settings"
 	"dfs/mirror/store"
+	"dfs/mirror/tree"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -170,5 +173,15 @@ func TestUnreadableMirrorIsNotWhole(t *testing.T) {
 		target.c.Kill("chunk-1")
 		time.Sleep(time.Minute)
 		target.fails(id, "cannot read the mirror")
+	})
+}
+
+func TestPromotionNamesAnUnfinishedRestore(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		check(source.fs.SetXattr(t.Context(), root, dfs.Ino(source.top), tree.RestoringXattr, []byte("0123456789"), 0))
+		target.now(id)
+		if note := target.promote(id).Note; !strings.Contains(note, `part of the backup "01234567"`) {
+			t.Errorf("the note is %q", note)
+		}
 	})
 }

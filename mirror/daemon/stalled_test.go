@@ -79,3 +79,29 @@ func TestRejoinAndRestoreWaitForAStalledMount(t *testing.T) {
 		check(stalled.fs.Sync(ctx))
 	})
 }
+
+// stall leaves a mount with a write that it cannot send.
+func (s *testSite) stall() (end func()) {
+	cfg, wire := s.c.Access("stalled")
+	stalled := &testSite{T: s.T, fs: must(client.Dial(s.Context(), cfg))}
+	check(stalled.edit("small", 0, "new"))
+	mend := wire.Outage(true)
+	return func() { mend(); check(stalled.fs.Close()) }
+}
+
+func TestPromotionNamesARoundThatHasNotWaitedForAMount(t *testing.T) {
+	for _, earlier := range []bool{false, true} {
+		withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+			source.write("other", 1)
+			end := source.stall()
+			req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: target.now(id).Snapshot}
+			if end(); earlier {
+				target.now(id)
+			}
+			must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Control, req))
+			if note := target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED }).State.Note; !strings.Contains(note, "not written back") {
+				t.Errorf("an earlier round: %v: the note is %q", earlier, note)
+			}
+		})
+	}
+}

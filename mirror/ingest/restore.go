@@ -137,6 +137,9 @@ func (b *backup) open(ctx context.Context) error {
 	} else if !byDFS && b.Delete && b.targetHasFiles() {
 		return cli.Refusedf("restic has written this backup, and does not record all that it has left out, so --delete could take a last copy: restore without it, or into a new folder")
 	}
+	if err := b.checkFlushed(all); err != nil {
+		return err
+	}
 	if b.sourceID = b.snapshot.ID.String() + string(b.Only); byDFS { // else the IDs only count its names
 		b.sourceID, b.ownIDs = b.snapshot.Host, b.snapshot.Host == restic.HostOf(uint64(b.fs.ClusterMap().Cluster))
 	}

@@ -31,6 +31,12 @@ func HostOf(cluster uint64) string { return fmt.Sprintf("dfs-%016x", cluster) }
 // PrivateTag marks the backup of a folder that a folder above it keeps from some users.
 const PrivateTag = "dfs-private"
 
+// UnflushedTag marks a backup that may lack the last changes of a mount. A file that was being rewritten may be empty in it.
+const UnflushedTag = "dfs-unflushed"
+
+// Unflushed reports whether a backup has that tag.
+func (s *Snapshot) Unflushed() bool { return slices.Contains(s.Tags, UnflushedTag) }
+
 // AboveTag begins the tag that has the permissions of all folders above such a one.
 const AboveTag = "dfs-above="
 

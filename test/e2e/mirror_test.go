@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func (h history) startMirror() {
@@ -53,6 +55,7 @@ func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
 	h.run(0, env+"mv top/d/f top/volume; "+failsWith("dfs backup restore $V/r top", "lost access since")+failsWith("dfs backup restore $V/r beside", "lost access since")+
 		`test ! -e beside -a ! -e top/d/f; mkdir -m 700 check; dfs backup restore $V/r check/top; test -s check/top/d/f
 		chmod 700 top; dfs backup restore $V/r beside -y; test $(stat -c %a beside) = 700; chmod 755 top`)
+	h.run(0, env+"setfattr -n trusted.dfs.restoring -v 1 open/d; "+failsWith("dfs import open again", "restore from a backup is not finished"))
 	h.run(0, env+"mv top/raw top/volume/old; mkdir top/raw top/new; dfs backup restore $V/r top --delete -y; test -s top/volume/old/f -a ! -e top/new")
 }
 
@@ -246,4 +249,28 @@ func TestCopiesKeepLongKeysOfLinkedAndReplacedObjects(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestBackupAndDiffSayThatAMountHasNotWrittenBack(t *testing.T) {
+	h := newHistory(t)
+	h.startMirror()
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
+	h.run(0, env+"echo secret >$V/pw; mkdir top; echo old >top/f; dfs backup add top $V/r; dfs snapshot create s")
+	f, err := os.Create(h.mount(t, "op-timeout=5m").dir + "/top/f")
+	must(t, err)
+	defer f.Close()
+	must(t, f.Sync())
+	func() {
+		for _, p := range h.chunks {
+			p.signal(unix.SIGSTOP)
+			defer p.signal(unix.SIGCONT)
+		}
+		_, err = f.WriteString("new")
+		must(t, err)
+		h.run(0, env+"cd $V; export DFS_MASTERS="+h.addrs[0]+"; "+failsWith("dfs backup now --root /top", "mount")+failsWith("dfs diff --root /top --since s", "did not write back"))
+	}()
+	must(t, f.Sync())
+	h.run(0, env+`dfs backup restore $V/r top -y 2>$V/said && exit 1; grep new top/f; set -- $(grep -o -e '--id [0-9a-f]*' $V/said)
+		`+failsWith("dfs backup restore $V/r late -y $1 $2", "short or empty")+`dfs backup restore $V/r whole -y $3 $4; grep old whole/f
+		dfs backup now top; dfs backup restore $V/r next -y; grep new next/f`)
 }

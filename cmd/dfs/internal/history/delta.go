@@ -104,7 +104,11 @@ func (d *differ) run(ctx context.Context) (err error) {
 		return err
 	}
 	d.req.From, d.req.To = from.Number, to.Number
-	return d.list(ctx, deltaView{Schema: "dfs.delta/v1", From: from.Name, To: to.Name, Changes: []*changeView{}})
+	err = d.list(ctx, deltaView{Schema: "dfs.delta/v1", From: from.Name, To: to.Name, Changes: []*changeView{}})
+	if err == nil && to.Unflushed && d.until == "" {
+		return errors.New("the list may lack the last changes of a mount that did not write back in time: see 'dfs clients list'")
+	}
+	return err
 }
 
 // present creates a snapshot of the nearest subvolume, and removes those that killed runs have left.
@@ -113,7 +117,7 @@ func (d *differ) present(ctx context.Context) (*adminpb.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	req := &adminpb.CreateSnapshotRequest{Name: fmt.Sprintf("for-diff-%08x", rand.Uint32()), By: diffAuthor, Nonce: rand.Uint64()}
+	req := &adminpb.CreateSnapshotRequest{Name: fmt.Sprintf("for-diff-%08x", rand.Uint32()), By: diffAuthor, Nonce: rand.Uint64(), WithoutLate: true}
 	made, err := d.createSnapshot(ctx, req, have.Area, d.path)
 	for _, s := range have.Snapshots {
 		if err == nil && s.By == diffAuthor && timeOf(made).Sub(timeOf(s)) > 24*time.Hour {
