@@ -16,18 +16,17 @@ const unwantedMax = time.Minute
 var errNotBegun = errors.New("this master has not begun that scan")
 
 // Scan runs an errand that needs the rows of one moment, and so cannot go part by part. The scan outlives the leader that
-// has asked for it, and the next leader gets its result. A Scan keeps only the last one.
+// has asked for it, and the next leader gets its result. A new scan replaces those that nobody waits for.
 type Scan[Reply any] struct {
 	ctx   context.Context
 	start func(func())
 
 	mu   sync.Mutex
-	last *scanning[Reply]
+	runs map[string]*scanning[Reply] // by key
 }
 
 // scanning is one run of a Scan. reply and err are set when done is closed.
 type scanning[Reply any] struct {
-	key      string
 	cancel   context.CancelFunc
 	waiters  int
 	unwanted *time.Timer
@@ -38,7 +37,7 @@ type scanning[Reply any] struct {
 
 // NewScan returns a Scan that ends with ctx. start runs a goroutine that the master waits for.
 func NewScan[Reply any](ctx context.Context, start func(func())) *Scan[Reply] {
-	return &Scan[Reply]{ctx: ctx, start: start}
+	return &Scan[Reply]{ctx: ctx, start: start, runs: map[string]*scanning[Reply]{}}
 }
 
 // Await returns the result of read, which callers with the same key share. With joins it begins no scan.
@@ -59,25 +58,29 @@ func (s *Scan[Reply]) Await(ctx context.Context, key string, joins bool, read fu
 func (s *Scan[Reply]) enter(key string, joins bool, read func(context.Context) (Reply, error)) *scanning[Reply] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.last == nil || s.last.key != key || s.last.failed() {
+	run := s.runs[key]
+	if run == nil || run.failed() {
 		if joins {
 			return nil
 		}
-		if s.last != nil {
-			s.last.cancel()
+		for key, old := range s.runs {
+			if old.waiters == 0 {
+				old.cancel()
+				delete(s.runs, key)
+			}
 		}
 		ctx, cancel := context.WithCancel(s.ctx)
-		run := &scanning[Reply]{key: key, cancel: cancel, unwanted: time.AfterFunc(unwantedMax, cancel), done: make(chan struct{})}
-		s.last = run
+		run = &scanning[Reply]{cancel: cancel, unwanted: time.AfterFunc(unwantedMax, cancel), done: make(chan struct{})}
+		s.runs[key] = run
 		s.start(func() {
 			defer cancel()
 			run.reply, run.err = read(ctx)
 			close(run.done)
 		})
 	}
-	s.last.waiters++
-	s.last.unwanted.Stop()
-	return s.last
+	run.waiters++
+	run.unwanted.Stop()
+	return run
 }
 
 func (s *Scan[Reply]) leave(run *scanning[Reply]) {

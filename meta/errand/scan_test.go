@@ -44,3 +44,29 @@ func TestScanOutlivesItsCallerForAMinute(t *testing.T) {
 		ask("b", false, long, time.Hour, nil)
 	})
 }
+
+func TestScanGoesOnBesideALaterOne(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		s, began := NewScan[time.Duration](t.Context(), wg.Go), time.Now()
+		ask := func(key string, joins bool, ends time.Duration) {
+			got, err := s.Await(t.Context(), key, joins, func(ctx context.Context) (time.Duration, error) {
+				wait.For(ctx, time.Hour)
+				return time.Since(began), ctx.Err()
+			})
+			if err != nil || got != ends {
+				t.Errorf("scan %s has ended after %v, want %v: %v", key, got, ends, err)
+			}
+		}
+		wg.Go(func() { ask("a", false, time.Hour) })
+		time.Sleep(time.Minute)
+		wg.Go(func() { ask("b", false, time.Hour+time.Minute) })
+		time.Sleep(time.Minute)
+		ask("a", true, time.Hour)
+		ask("c", false, 2*time.Hour)
+		if _, err := s.Await(t.Context(), "a", true, nil); !errors.Is(err, errNotBegun) {
+			t.Errorf("an old result still takes memory: %v", err)
+		}
+	})
+}
