@@ -1,11 +1,11 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"dfs"
 	"dfs/meta"
@@ -68,24 +68,27 @@ func (c Counter) CountRows(ctx context.Context, req *metapb.CountRowsRequest) (*
 	return countToProto(count), nil
 }
 
-// await returns the result of a long count. One that an earlier leader has begun will do, unless a quota has begun since.
+// await returns the result of a long count. One that an earlier leader has begun will do, although it lacks the quotas
+// that have begun since. So a count is named for its oldest quota.
 func (c Counter) await(ctx context.Context, req *metapb.CountRowsRequest, joins bool) (query.Count, error) {
-	var quotas []string
+	var quotas []*meta.Quota
 	err := c.Group.Node().Frozen(func(v meta.View) error {
 		for _, id := range idsOf(req.Quotas) {
 			if q, err := v.Quota(id); err != nil {
 				return err
 			} else if q != nil && !q.Counted {
-				quotas = append(quotas, fmt.Sprint(uint32(id.Kind), id.Number, q.Since.Sec, q.Since.Nsec))
+				quotas = append(quotas, q)
 			}
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil || len(quotas) == 0 {
 		return query.Count{}, err
 	}
-	slices.Sort(quotas)
-	return c.Scan.Await(ctx, strings.Join(slices.Compact(quotas), ","), joins, func(ctx context.Context) (query.Count, error) {
+	// A default quota has the highest number, and its heirs have its time.
+	oldest := slices.MinFunc(quotas, func(a, b *meta.Quota) int { return cmp.Or(a.Since.Compare(b.Since), b.ID.Compare(a.ID)) })
+	key := fmt.Sprint(uint32(oldest.ID.Kind), oldest.ID.Number, oldest.Since.Sec, oldest.Since.Nsec)
+	return c.Scan.Await(ctx, key, joins, func(ctx context.Context) (query.Count, error) {
 		c.Group.Logger().Debug("a long count begins", "quotas", len(quotas))
 		return c.count(ctx, req, ctx.Err)
 	})

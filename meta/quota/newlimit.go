@@ -64,6 +64,10 @@ func (k *Keeper) countOnce(ids []meta.QuotaID) error {
 			return k.group.Failure(err)
 		}
 	}
+	if len(ids) > 1 { // the count of an earlier leader may lack some; the next round skips the rest
+		k.uncounted.Add(ids...)
+		k.count.Wake()
+	}
 	return k.recallFor(k.ctx, append(ids, count.Inner...)) // a grant may be older than the area above its own
 }
 

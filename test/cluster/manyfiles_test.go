@@ -258,6 +258,38 @@ func TestNextLeaderGetsTheScansOfTheLast(t *testing.T) {
 	})
 }
 
+func TestNextLeaderGetsACountThatAnotherQuotaWaitsFor(t *testing.T) {
+	inMemory(t, Options{Masters: 3, Wires: lagging(10 * time.Millisecond)}, func(t *testing.T, c *Cluster) {
+		const files, counts = quota.ShortCount + 10, "a long count begins"
+		u := user{t, "A", c.dialNow()}
+		for i := range files {
+			u.mkdir(dfs.RootIno, fmt.Sprint(i))
+		}
+		c.ok(u.fs.Close())
+		old, limit := c.Leader(), dfs.Use{Files: 2 * files}
+		leader := c.Master(old)
+		_, err := leader.SetQuota(t.Context(), &adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER, Number: 7, FilesMax: &limit.Files})
+		c.ok(err)
+		var second sync.WaitGroup
+		second.Go(func() { // the leader commits it while it looks for a follower, and may die before it answers
+			_, _ = leader.SetQuota(t.Context(), &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(dfs.RootIno), FilesMax: &limit.Files})
+		})
+		for !c.hasLogged(counts) {
+			time.Sleep(time.Millisecond)
+		}
+		c.Kill(old)
+		second.Wait()
+		time.Sleep(30 * time.Second) // less than the time between two looks for new quotas
+		list, err := c.Master(c.Leader()).Quotas(t.Context(), &adminpb.QuotasRequest{})
+		c.ok(err)
+		if q := list.Quotas; len(q) != 2 || !q[0].Counted || !q[1].Counted || q[0].Files != files+1 || q[1].Files != 0 {
+			t.Errorf("the quotas are %v", q)
+		}
+		is(u, "counts", c.timesLogged(counts), 2)
+		is(u, "counts of both quotas", c.timesLogged("quotas=2"), 0)
+	})
+}
+
 // hasLogged reports whether the log of a cluster in memory has a text.
 func (c *Cluster) hasLogged(text string) bool { return c.timesLogged(text) > 0 }
 
