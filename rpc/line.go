@@ -22,7 +22,9 @@ import (
 
 // Limits of the lines to one address.
 const (
-	linesMax       = 8 // calls at once; more go through gRPC, which then joins several in one write
+	linesMax       = 8  // calls at once; more go through gRPC, which then joins several in one write
+	linesLargeMax  = 32 // the same for large reads: joining saves them nothing, and one goroutine of gRPC would decrypt them all
+	largeRead      = 128 << 10
 	lineRetryAfter = time.Second
 	lineRetrySlow  = 10 * time.Second // after a timeout: more handshakes would make a busy server slower still
 )
@@ -165,14 +167,21 @@ func (ls *lines) connect(ctx context.Context) (*line, error) {
 	return l, err
 }
 
-// take returns an idle line, or nil. If it returns nil, it opens a line for later calls.
-func (ls *lines) take() *line {
+func linesFor(req any) int {
+	if r, is := req.(*chunkpb.ReadRequest); is && r.Len >= largeRead {
+		return linesLargeMax
+	}
+	return linesMax
+}
+
+// take returns an idle line, or nil. If it returns nil, it opens a line for later calls, up to most lines.
+func (ls *lines) take(most int) *line {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if l := ls.popLocked(); l != nil {
 		return l
 	}
-	if ls.open < linesMax && !ls.dialing && !ls.closed && !time.Now().Before(ls.retryAt) {
+	if ls.open < most && !ls.dialing && !ls.closed && !time.Now().Before(ls.retryAt) {
 		ls.dialing = true
 		ls.wg.Go(ls.grow)
 	}
@@ -239,7 +248,7 @@ func (ls *lines) unary(ctx context.Context, method string, req, reply any, cc *g
 	switch {
 	case !bounded:
 	case lineCalls[method]:
-		l = ls.take()
+		l = ls.take(linesFor(req))
 	case restCalls[method] && ls.resting != nil && ls.resting.Load():
 		var err error
 		if l, err = ls.takeOrConnect(ctx); err != nil {

@@ -162,6 +162,45 @@ func TestCallsTakeLines(t *testing.T) {
 	}
 }
 
+// heldReads says whether each read has come on a line. Those that have keep their line until the end.
+type heldReads struct {
+	chunkpb.UnimplementedChunkServer
+	onLine chan bool
+	end    chan struct{}
+}
+
+func (s heldReads) Read(ctx context.Context, _ *chunkpb.ReadRequest) (*chunkpb.ReadReply, error) {
+	_, is := ctx.Value(lineKey{}).(*line)
+	if s.onLine <- is; is {
+		<-s.end
+	}
+	return &chunkpb.ReadReply{}, nil
+}
+
+func TestManyLargeReadsHaveALineEach(t *testing.T) {
+	srv := heldReads{onLine: make(chan bool, 1), end: make(chan struct{})}
+	conn, err := testPool(t, 1).Conn(serve(t, 1, func(r grpc.ServiceRegistrar) { chunkpb.RegisterChunkServer(r, srv) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer close(srv.end)
+	for lines := 0; lines < linesLargeMax; {
+		wg.Go(func() { _, _ = chunkpb.NewChunkClient(conn).Read(ctx, &chunkpb.ReadRequest{Len: largeRead}) }) // only its way counts
+		select {
+		case is := <-srv.onLine:
+			if is {
+				lines++
+			}
+		case <-ctx.Done():
+			t.Fatalf("%d reads have a line, and the rest share one connection", lines)
+		}
+	}
+}
+
 func TestLineOfAnotherClusterIsRefused(t *testing.T) {
 	srv := &lineService{}
 	addr := serve(t, 1, srv.register)
