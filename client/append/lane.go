@@ -119,7 +119,8 @@ func (a *Appender) laneLocked(p *Piece) *lane {
 	return s.lane
 }
 
-// switchLocked moves a stream to the free lane with the least backlog, of the first n. It opens lanes as needed.
+// switchLocked moves a stream to the free lane with the least backlog, of the first n. It opens lanes as needed, but
+// one that would share disks only if none is free: a backlog passes, and the seeks would stay.
 //
 // +checklocks:a.mu
 func (a *Appender) switchLocked(s *stream, n int, free func(*lane) bool) {
@@ -130,7 +131,7 @@ func (a *Appender) switchLocked(s *stream, n int, free func(*lane) bool) {
 			best = l
 		}
 	}
-	if (best == nil || best.backlog() > 0) && len(q.lanes) < n {
+	if (best == nil || best.backlog() > 0 && len(q.lanes) < a.spreadLocked(q.layout)) && len(q.lanes) < n {
 		best = a.addLaneLocked(q)
 		a.stats.Lanes++
 	}
