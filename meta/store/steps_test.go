@@ -21,6 +21,8 @@ type cutter struct {
 	index   uint64
 	session dfs.SessionID
 	took    []time.Duration // processor time, which other programs do not stretch
+
+	wrap func(*Batch) meta.Table // may be nil
 }
 
 func threadTime() time.Duration {
@@ -31,7 +33,11 @@ func threadTime() time.Duration {
 
 func (c *cutter) apply(cmd meta.Command) meta.Reply {
 	began, batch := threadTime(), c.s.Batch()
-	r, err := c.memo.Apply(batch, cmd)
+	var table meta.Table = batch
+	if c.wrap != nil {
+		table = c.wrap(batch)
+	}
+	r, err := c.memo.Apply(table, cmd)
 	if c.index++; err == nil {
 		err = c.s.Commit(batch, Position{Index: c.index, Term: 1})
 	}
