@@ -80,7 +80,7 @@ func (b bundle) addJSON(name string, value any, err error) {
 func (b bundle) addCluster(ctx context.Context, g *global) {
 	b.add("version", []byte(cli.Version()+"\n"), nil)
 	b.addJSON("doctor.json", g.examine(ctx), nil)
-	status, err := g.fetchStatus(ctx)
+	status, err := g.fetchStatusWithSessions(ctx)
 	if b.addJSON("status.json", status, err); err != nil {
 		return
 	}

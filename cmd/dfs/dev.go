@@ -346,7 +346,7 @@ func (d *dev) waitHealthy(ctx context.Context) error {
 	var reply *adminpb.StatusReply
 	for {
 		err := masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			reply, err = adminpb.NewAdminClient(conn).Status(ctx, &adminpb.StatusRequest{})
+			reply, err = adminpb.NewAdminClient(conn).Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 			return err
 		})
 		if err == nil && d.healthy(reply) {

@@ -32,7 +32,7 @@ until the client's leases have ended. A client that still works opens a new sess
 			if expired {
 				return evictExpired(cmd, g, yes, dryRun)
 			}
-			st, err := g.fetchStatus(cmd.Context())
+			st, err := g.fetchStatusWithSessions(cmd.Context())
 			if err != nil {
 				return err
 			}

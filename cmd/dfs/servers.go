@@ -263,7 +263,7 @@ func newClients(g *global) *cobra.Command {
 		Example: "  dfs clients list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			status, err := g.fetchStatus(cmd.Context())
+			status, err := g.fetchStatusWithSessions(cmd.Context())
 			if err != nil {
 				return err
 			}

@@ -48,7 +48,8 @@ type statusView struct {
 	Copies   []copies.Age    `json:"copies,omitempty"`
 	Classes  []classes.View  `json:"classes"`
 
-	classNames dfs.Classes
+	classNames   dfs.Classes
+	sessionCount int
 }
 
 // muteView is a health code that does not count, with the reasons that it hides now.
@@ -198,7 +199,7 @@ Exit codes: 0 healthy, 3 not healthy, 4 no answer.`,
 }
 
 func (g *global) status(cmd *cobra.Command) error {
-	view, err := g.fetchStatus(cmd.Context())
+	view, err := g.askStatus(cmd.Context(), &adminpb.StatusRequest{WithoutSessions: g.Output != "json" && g.Output != "yaml"})
 	if cli.Code(err) == cli.ExitTimeout {
 		return fmt.Errorf("%w\nnext: %s", err, g.withoutStatus(cmd.Context()).next())
 	}
@@ -233,8 +234,17 @@ func (g *global) watchStatus(cmd *cobra.Command) error {
 	}
 }
 
+// fetchStatus only counts the sessions, of which a cluster can have a hundred thousand.
 func (g *global) fetchStatus(ctx context.Context) (statusView, error) {
-	reply, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{})
+	return g.askStatus(ctx, &adminpb.StatusRequest{WithoutSessions: true})
+}
+
+func (g *global) fetchStatusWithSessions(ctx context.Context) (statusView, error) {
+	return g.askStatus(ctx, &adminpb.StatusRequest{})
+}
+
+func (g *global) askStatus(ctx context.Context, req *adminpb.StatusRequest) (statusView, error) {
+	reply, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Status, req)
 	if err != nil {
 		return statusView{}, err
 	}
@@ -246,7 +256,7 @@ func viewOf(r *adminpb.StatusReply) statusView {
 		Schema: "dfs.status/v1", Cluster: dfs.ClusterID(r.Cluster).String(), Health: r.Health,
 		Leader: r.Leader, Term: r.Term, Commit: r.Commit, Quorum: r.Quorum, Epoch: r.Epoch, Version: r.Version, Level: r.Level,
 		Capacity: capacityOf(r), Mutes: []muteView{}, Copies: copies.Ages(r.Copies), Classes: classes.Views(r), classNames: r.Classes,
-		Inodes: r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
+		Inodes: r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks, sessionCount: len(r.Sessions) + int(r.UnlistedSessions),
 		Reasons: reasonsOf(r.Reasons), Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
 	}
 	for _, x := range r.Mutes {
@@ -310,7 +320,7 @@ func (v *statusView) print(w io.Writer, wide bool) {
 	for _, c := range v.Classes[:len(v.classNames)] {
 		fmt.Fprintln(w, c)
 	}
-	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", command.Count(int(v.Inodes), "inode"), command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Orphans), "orphan"), command.Count(len(v.Sessions), "session"))
+	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", command.Count(int(v.Inodes), "inode"), command.Count(int(v.Chunks), "chunk"), command.Count(int(v.Orphans), "orphan"), command.Count(v.sessionCount, "session"))
 	if b := v.Backlog; b != (backlogView{}) {
 		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of garbage in other chunks\n", command.Count(int(b.Files), "removed file"), command.Count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
 	}

@@ -80,7 +80,7 @@ func (c *chunkServer) refusal(ctx context.Context, hadJoined bool) error {
 	for wait.For(ctx, askTimeout) {
 		var status *adminpb.StatusReply
 		if c.ask(ctx, func(ctx context.Context, l leader) (err error) {
-			status, err = l.Status(ctx, &adminpb.StatusRequest{})
+			status, err = l.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 			return err
 		}) != nil || len(status.Masters) == 0 {
 			continue

@@ -74,7 +74,7 @@ func (m *master) run(ctx context.Context, more []string) error {
 // removePredecessor removes the dead master whose name an empty master needs. The pod does that between two runs of its own
 // master, so the name cannot pass to the new master meanwhile. The operator could not know: the status of a pod comes late.
 func removePredecessor(ctx context.Context, l leader, name string, own dfs.NodeID) error {
-	status, err := l.Status(ctx, &adminpb.StatusRequest{})
+	status, err := l.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (m *master) writeSecrets(ctx context.Context) error {
 	var status *adminpb.StatusReply
 	var valid *authpb.ListReply
 	err := m.ask(ctx, func(ctx context.Context, l leader) (err error) {
-		if status, err = l.Status(ctx, &adminpb.StatusRequest{}); err == nil && status.Leader == m.identity {
+		if status, err = l.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true}); err == nil && status.Leader == m.identity {
 			valid, err = l.List(ctx, &authpb.ListRequest{Limit: 1})
 		}
 		return err

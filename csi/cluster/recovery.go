@@ -39,7 +39,7 @@ func (m *master) wasRemoved(ctx context.Context, folder masterFolder) bool {
 	}
 	var status *adminpb.StatusReply
 	err := m.askAsAdmin(ctx, func(ctx context.Context, l leader) (err error) {
-		status, err = l.Status(ctx, &adminpb.StatusRequest{})
+		status, err = l.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 		return err
 	})
 	return err == nil && dfs.ClusterID(status.Cluster) == folder.Cluster && len(status.Masters) > 0 &&

@@ -132,7 +132,7 @@ func (o *operator) consult(ctx context.Context, v *view) {
 	var status *adminpb.StatusReply
 	var turn *adminpb.RestartTurnReply
 	err := o.askAsAdmin(ctx, func(ctx context.Context, l leader) (err error) {
-		if status, err = l.Status(ctx, &adminpb.StatusRequest{}); err == nil {
+		if status, err = l.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true}); err == nil {
 			turn, err = l.RestartTurn(ctx, &adminpb.RestartTurnRequest{Name: "the operator", Done: true}) // it has no turn, so this only asks
 		}
 		return err

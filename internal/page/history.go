@@ -52,6 +52,7 @@ type history struct {
 	mu      sync.Mutex
 	last    *adminpb.StatusReply
 	lastAt  time.Time
+	shownAt time.Time
 	samples []sample
 	clients map[uint64]rates // in the last sample, by session
 }
@@ -60,12 +61,24 @@ func (s *Server) sample(ctx context.Context) {
 	for pause := time.Second; wait.For(ctx, pause); pause = sampleEvery {
 		if leader, err := s.cfg.Leader(); err == nil {
 			bounded, cancel := context.WithTimeout(ctx, askTimeout)
-			if st, err := leader.Status(bounded, &adminpb.StatusRequest{}); err == nil {
+			if st, err := leader.Status(bounded, &adminpb.StatusRequest{WithoutSessions: !s.history.wantsSessions(time.Now())}); err == nil {
 				s.history.add(st, time.Now())
 			}
 			cancel()
 		}
 	}
+}
+
+// Each master takes samples all the time. They list more than fewSessions only for shownFor after somebody has loaded the page.
+const (
+	fewSessions = 1000
+	shownFor    = 5 * time.Minute
+)
+
+func (h *history) wantsSessions(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.last.GetSessions())+int(h.last.GetUnlistedSessions()) <= fewSessions || now.Sub(h.shownAt) < shownFor
 }
 
 // add leaves a gap where the leader has changed, because each leader counts from 0.
@@ -80,7 +93,9 @@ func (h *history) add(st *adminpb.StatusReply, now time.Time) {
 			before[x.Id] = x.Work
 		}
 		for _, x := range st.Sessions {
-			h.clients[x.Id] = ratesOf(before[x.Id], x.Work, span)
+			if h.last.UnlistedSessions == 0 { // else all its work would seem to be of this span
+				h.clients[x.Id] = ratesOf(before[x.Id], x.Work, span)
+			}
 		}
 	}
 	h.last, h.lastAt = st, now
@@ -90,6 +105,7 @@ func (h *history) add(st *adminpb.StatusReply, now time.Time) {
 func (h *history) get() ([]sample, map[uint64]rates) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.shownAt = time.Now()
 	return slices.Clone(h.samples), h.clients
 }
 

@@ -153,3 +153,21 @@ func TestHistoryHasAnHourAndAGapForANewLeader(t *testing.T) {
 		t.Errorf("without a leader: %+v", l)
 	}
 }
+
+func TestSamplesListManySessionsOnlyWhileThePageIsShown(t *testing.T) {
+	var h history
+	now := time.Now()
+	if h.add(&adminpb.StatusReply{UnlistedSessions: fewSessions}, now); !h.wantsSessions(now) {
+		t.Error("few sessions are not listed")
+	}
+	if h.add(&adminpb.StatusReply{UnlistedSessions: fewSessions + 1}, now.Add(sampleEvery)); h.wantsSessions(now) {
+		t.Error("many sessions are listed for nobody")
+	}
+	if h.get(); !h.wantsSessions(now) || h.wantsSessions(time.Now().Add(shownFor)) {
+		t.Errorf("want them listed for %v after a visit", shownFor)
+	}
+	h.add(&adminpb.StatusReply{Sessions: []*adminpb.Session{{Id: 7, Work: &adminpb.Work{Operations: 1e6}}}}, now.Add(2*sampleEvery))
+	if _, clients := h.get(); len(clients) > 0 {
+		t.Errorf("one list gives the rates %v", clients)
+	}
+}

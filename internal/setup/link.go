@@ -26,7 +26,7 @@ func (g *Link) admin(ctx context.Context, fn func(context.Context, adminpb.Admin
 
 func (g *Link) fetchStatus(ctx context.Context) (r *adminpb.StatusReply, err error) {
 	err = g.admin(ctx, func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		r, err = c.Status(ctx, &adminpb.StatusRequest{})
+		r, err = c.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 		return err
 	})
 	return r, err

@@ -39,6 +39,7 @@ type Keeper struct {
 	linked           sync.Map                    // meta.Linked by meta.QuotaID, from the count until SetQuota reports it
 
 	overdrafts overdrafts
+	pressure   duty.Summary[Pressure]
 
 	taking turn.Mutex // held while a caller looks for room and takes it, over reads of the store
 }

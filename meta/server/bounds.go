@@ -29,7 +29,7 @@ func (d *diagnosis) bounds(snap *overview) {
 		used, most int
 		next       string
 	}{
-		{"sessions", len(snap.sessions), sessionsMax, "end mounts that no program needs: see 'dfs clients list'"},
+		{"sessions", int(snap.counters.Sessions), sessionsMax, "end mounts that no program needs: see 'dfs clients list'"},
 		{"sessions of the machine " + host, ofHost, hostSessionsMax, "look there for a program that closes no clients: see 'dfs clients list'"},
 		{"chunk servers", servers, repair.ServersMax, "give further disks to the servers that there are"},
 		{"bytes for servers in the cluster map", mapBytes, repair.ServersBytesMax, "give new servers short names, hosts and zones"},

@@ -61,6 +61,7 @@ type leadership struct {
 
 	history  *history.Keeper
 	quotas   *quota.Keeper
+	counters duty.Summary[meta.Counters] // for the status
 	restarts restarts
 	silent   repair.Silent
 	watchers watchers

@@ -10,6 +10,7 @@ import (
 	"dfs/internal/health"
 	"dfs/meta"
 	"dfs/meta/classes"
+	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -128,7 +129,7 @@ func (d *diagnosis) security() {
 }
 
 // keeping looks for quotas that are nearly reached, and for snapshots and trash that have gone early.
-func (d *diagnosis) keeping(quotas []*meta.Quota) {
+func (d *diagnosis) keeping(quotas quota.Pressure) {
 	d.sayQuotas(quotas)
 	l := d.s.leading.Load()
 	if l == nil {
@@ -170,25 +171,12 @@ func (d *diagnosis) newestAge() (text string) {
 }
 
 // sayQuotas looks for quotas that are nearly reached, or above a soft limit.
-func (d *diagnosis) sayQuotas(quotas []*meta.Quota) {
-	const part = 10
-	near, passed, over, now := 0, 0, 0, d.s.now()
-	for _, q := range quotas {
-		if room, most := q.Room(now), q.Limits(now); room.Bytes <= most.Bytes/part || room.Files <= most.Files/part {
-			near++
-		}
-		if q.Passed != (meta.Overdue{}) {
-			passed++
-		}
-		if q.Limits(now) != q.Max {
-			over++
-		}
+func (d *diagnosis) sayQuotas(quotas quota.Pressure) {
+	if quotas.Near > 0 {
+		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "quotas with a tenth or less left: %d", quotas.Near)
 	}
-	if near > 0 {
-		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "quotas with a tenth or less left: %d", near)
-	}
-	if passed > 0 {
-		d.say("QUOTA_SOFT", note, "run 'dfs quota list'", "quotas above a soft limit: %d, of which the grace time is over: %d", passed, over)
+	if quotas.Passed > 0 {
+		d.say("QUOTA_SOFT", note, "run 'dfs quota list'", "quotas above a soft limit: %d, of which the grace time is over: %d", quotas.Passed, quotas.Over)
 	}
 }
 

@@ -32,7 +32,7 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 	if l == nil {
 		return nil, s.notReady()
 	}
-	st, err := s.Status(ctx, nil)
+	st, err := s.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 	if err != nil {
 		return nil, err
 	}

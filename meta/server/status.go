@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/gossip"
 	"dfs/meta"
+	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/placement"
@@ -23,48 +24,53 @@ type overview struct {
 	unused   map[dfs.Layout]bool // see unusedLayouts
 	layout   dfs.Layout          // of the root
 	counters meta.Counters
-	quotas   []*meta.Quota
+	quotas   quota.Pressure
 	named    int // snapshots
 
 	unchecked []string // chunk servers
 }
 
+func (snap *overview) read(l *leadership, v meta.View, req *adminpb.StatusRequest) (err error) {
+	if snap.m, err = l.s.group.MapOf(v); err != nil {
+		return err
+	}
+	if snap.masters, err = v.Masters(); err != nil {
+		return err
+	}
+	if snap.layouts, err = v.Layouts(); err != nil {
+		return err
+	}
+	if snap.unused, err = unusedLayouts(v, snap.m); err != nil {
+		return err
+	}
+	if snap.quotas, err = l.quotas.Pressure(v); err != nil {
+		return err
+	}
+	if snap.named, err = namedSnapshots(v); err != nil {
+		return err
+	}
+	snap.layout = dfs.DefaultLayout
+	if root, err := v.GetAttr(dfs.RootIno); err == nil && root.Layout.Valid() {
+		snap.layout = root.Layout
+	}
+	snap.counters, err = l.counters.Get(func() (meta.Counters, int, error) {
+		c, err := v.Counters() // each session has a part of them
+		return c, int(c.Sessions), err
+	})
+	if err == nil && !req.GetWithoutSessions() {
+		snap.sessions, err = v.Sessions()
+	}
+	return err
+}
+
 // Status reports how the cluster is.
-func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb.StatusReply, error) {
+func (s *Server) Status(ctx context.Context, req *adminpb.StatusRequest) (*adminpb.StatusReply, error) {
 	l := s.leading.Load()
 	if l == nil {
 		return s.frozenStatus(ctx)
 	}
 	var snap overview
-	err := s.group.ReadLong(ctx, func(v meta.View) (err error) {
-		if snap.m, err = s.group.MapOf(v); err != nil {
-			return err
-		}
-		if snap.masters, err = v.Masters(); err != nil {
-			return err
-		}
-		if snap.sessions, err = v.Sessions(); err != nil {
-			return err
-		}
-		if snap.layouts, err = v.Layouts(); err != nil {
-			return err
-		}
-		if snap.unused, err = unusedLayouts(v, snap.m); err != nil {
-			return err
-		}
-		if snap.quotas, err = v.Quotas(); err != nil {
-			return err
-		}
-		if snap.named, err = namedSnapshots(v); err != nil {
-			return err
-		}
-		snap.layout = dfs.DefaultLayout
-		if root, err := v.GetAttr(dfs.RootIno); err == nil && root.Layout.Valid() {
-			snap.layout = root.Layout
-		}
-		snap.counters, err = v.Counters()
-		return err
-	})
+	err := s.group.ReadLong(ctx, func(v meta.View) error { return snap.read(l, v, req) })
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +98,9 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		if !gone(dfs.Layout(g.Layout)) {
 			out.Groups = append(out.Groups, g)
 		}
+	}
+	if req.GetWithoutSessions() {
+		out.UnlistedSessions = snap.counters.Sessions
 	}
 	l.addSessions(out, &snap)
 	l.addWork(out)

@@ -23,7 +23,7 @@ func (s *Server) Health(ctx context.Context) *health.Report {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	st, err := s.Status(ctx, nil)
+	st, err := s.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 	if err != nil {
 		if st = s.leaderless(); len(st.Reasons) == 0 {
 			return nil
@@ -60,7 +60,7 @@ func (statusMetrics) Describe(chan<- *prometheus.Desc) {}
 func (m statusMetrics) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(m.ctx, statusTimeout)
 	defer cancel()
-	st, err := m.status(ctx, nil)
+	st, err := m.status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 	if err != nil {
 		return
 	}

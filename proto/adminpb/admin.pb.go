@@ -1367,9 +1367,10 @@ func (x *Lock) GetNameBytes() []byte {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	WithoutSessions bool                   `protobuf:"varint,1,opt,name=without_sessions,json=withoutSessions,proto3" json:"without_sessions,omitempty"` // the reply only counts them; a leader of an older version lists them all the same
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
@@ -1402,38 +1403,46 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_admin_proto_rawDescGZIP(), []int{19}
 }
 
+func (x *StatusRequest) GetWithoutSessions() bool {
+	if x != nil {
+		return x.WithoutSessions
+	}
+	return false
+}
+
 type StatusReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Leader        string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"` // name of the leading master
-	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	Commit        uint64                 `protobuf:"varint,4,opt,name=commit,proto3" json:"commit,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"` // ok, degraded, critical
-	Reasons       []*HealthReason        `protobuf:"bytes,7,rep,name=reasons,proto3" json:"reasons,omitempty"`
-	Masters       []*Master              `protobuf:"bytes,8,rep,name=masters,proto3" json:"masters,omitempty"`
-	Servers       []*Server              `protobuf:"bytes,9,rep,name=servers,proto3" json:"servers,omitempty"`
-	Groups        []*Group               `protobuf:"bytes,10,rep,name=groups,proto3" json:"groups,omitempty"`
-	TotalBytes    uint64                 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"` // raw
-	UsedBytes     uint64                 `protobuf:"varint,12,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	FreeBytes     uint64                 `protobuf:"varint,13,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
-	Inodes        uint64                 `protobuf:"varint,14,opt,name=inodes,proto3" json:"inodes,omitempty"`
-	Chunks        uint64                 `protobuf:"varint,15,opt,name=chunks,proto3" json:"chunks,omitempty"`
-	Orphans       uint64                 `protobuf:"varint,16,opt,name=orphans,proto3" json:"orphans,omitempty"`
-	Sessions      []*Session             `protobuf:"bytes,17,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	Version       string                 `protobuf:"bytes,18,opt,name=version,proto3" json:"version,omitempty"`
-	Quorum        bool                   `protobuf:"varint,19,opt,name=quorum,proto3" json:"quorum,omitempty"`
-	Repair        *Repair                `protobuf:"bytes,20,opt,name=repair,proto3" json:"repair,omitempty"`
-	Level         uint32                 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"` // format level of the metadata
-	Backlog       *Backlog               `protobuf:"bytes,22,opt,name=backlog,proto3" json:"backlog,omitempty"`
-	Work          *Work                  `protobuf:"bytes,23,opt,name=work,proto3" json:"work,omitempty"`                             // of all clients, in this term
-	TimeNanos     int64                  `protobuf:"varint,24,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // the leader's clock, since 1970
-	Space         *Space                 `protobuf:"bytes,30,opt,name=space,proto3" json:"space,omitempty"`                           // missing: the leader is of an older version
-	Mutes         []*Mute                `protobuf:"bytes,31,rep,name=mutes,proto3" json:"mutes,omitempty"`
-	Copies        []*CopyAge             `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
-	Classes       []string               `protobuf:"bytes,33,rep,name=classes,proto3" json:"classes,omitempty"` // dfs.Classes
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Cluster          uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Leader           string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"` // name of the leading master
+	Term             uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	Commit           uint64                 `protobuf:"varint,4,opt,name=commit,proto3" json:"commit,omitempty"`
+	Epoch            uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Health           string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"` // ok, degraded, critical
+	Reasons          []*HealthReason        `protobuf:"bytes,7,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	Masters          []*Master              `protobuf:"bytes,8,rep,name=masters,proto3" json:"masters,omitempty"`
+	Servers          []*Server              `protobuf:"bytes,9,rep,name=servers,proto3" json:"servers,omitempty"`
+	Groups           []*Group               `protobuf:"bytes,10,rep,name=groups,proto3" json:"groups,omitempty"`
+	TotalBytes       uint64                 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"` // raw
+	UsedBytes        uint64                 `protobuf:"varint,12,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	FreeBytes        uint64                 `protobuf:"varint,13,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	Inodes           uint64                 `protobuf:"varint,14,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	Chunks           uint64                 `protobuf:"varint,15,opt,name=chunks,proto3" json:"chunks,omitempty"`
+	Orphans          uint64                 `protobuf:"varint,16,opt,name=orphans,proto3" json:"orphans,omitempty"`
+	Sessions         []*Session             `protobuf:"bytes,17,rep,name=sessions,proto3" json:"sessions,omitempty"`
+	Version          string                 `protobuf:"bytes,18,opt,name=version,proto3" json:"version,omitempty"`
+	Quorum           bool                   `protobuf:"varint,19,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	Repair           *Repair                `protobuf:"bytes,20,opt,name=repair,proto3" json:"repair,omitempty"`
+	Level            uint32                 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"` // format level of the metadata
+	Backlog          *Backlog               `protobuf:"bytes,22,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	Work             *Work                  `protobuf:"bytes,23,opt,name=work,proto3" json:"work,omitempty"`                             // of all clients, in this term
+	TimeNanos        int64                  `protobuf:"varint,24,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // the leader's clock, since 1970
+	Space            *Space                 `protobuf:"bytes,30,opt,name=space,proto3" json:"space,omitempty"`                           // missing: the leader is of an older version
+	Mutes            []*Mute                `protobuf:"bytes,31,rep,name=mutes,proto3" json:"mutes,omitempty"`
+	Copies           []*CopyAge             `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
+	Classes          []string               `protobuf:"bytes,33,rep,name=classes,proto3" json:"classes,omitempty"`                                            // dfs.Classes
+	UnlistedSessions uint64                 `protobuf:"varint,34,opt,name=unlisted_sessions,json=unlistedSessions,proto3" json:"unlisted_sessions,omitempty"` // see without_sessions
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -1660,6 +1669,13 @@ func (x *StatusReply) GetClasses() []string {
 		return x.Classes
 	}
 	return nil
+}
+
+func (x *StatusReply) GetUnlistedSessions() uint64 {
+	if x != nil {
+		return x.UnlistedSessions
+	}
+	return 0
 }
 
 // Backlog is the data that the cluster will free. Removed files that a program has open are orphans.
@@ -8380,8 +8396,9 @@ const file_admin_proto_rawDesc = "" +
 	"mountpoint\x18\v \x01(\tR\n" +
 	"mountpoint\x12\x1d\n" +
 	"\n" +
-	"name_bytes\x18\f \x01(\fR\tnameBytes\"\x0f\n" +
-	"\rStatusRequest\"\xc4\a\n" +
+	"name_bytes\x18\f \x01(\fR\tnameBytes\":\n" +
+	"\rStatusRequest\x12)\n" +
+	"\x10without_sessions\x18\x01 \x01(\bR\x0fwithoutSessions\"\xf1\a\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -8415,7 +8432,8 @@ const file_admin_proto_rawDesc = "" +
 	"\x05space\x18\x1e \x01(\v2\x13.dfs.admin.v1.SpaceR\x05space\x12(\n" +
 	"\x05mutes\x18\x1f \x03(\v2\x12.dfs.admin.v1.MuteR\x05mutes\x12-\n" +
 	"\x06copies\x18  \x03(\v2\x15.dfs.admin.v1.CopyAgeR\x06copies\x12\x18\n" +
-	"\aclasses\x18! \x03(\tR\aclasses\"V\n" +
+	"\aclasses\x18! \x03(\tR\aclasses\x12+\n" +
+	"\x11unlisted_sessions\x18\" \x01(\x04R\x10unlistedSessions\"V\n" +
 	"\aBacklog\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +

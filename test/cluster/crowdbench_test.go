@@ -29,6 +29,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/wait"
 	metaserver "dfs/meta/server"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -358,6 +359,11 @@ func BenchmarkScaleSessionTable(b *testing.B) {
 				b.Fatalf("the status has %d sessions: %v", len(st.GetSessions()), err)
 			}
 			b.ReportMetric(float64((ownCost(b).cpu - before).Milliseconds()), "cpu-ms/status")
+			before = ownCost(b).cpu
+			if st, err := leader.Status(b.Context(), &adminpb.StatusRequest{WithoutSessions: true}); err != nil || len(st.Sessions) > 0 {
+				b.Fatalf("the brief status has %d sessions: %v", len(st.GetSessions()), err)
+			}
+			b.ReportMetric((ownCost(b).cpu-before).Seconds()*1000, "cpu-ms/brief-status")
 		})
 	}
 }

@@ -102,7 +102,7 @@ begins with its first server: see "dfs setup disk add --class" and "dfs servers 
 		Example: "  dfs class list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			st, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{})
+			st, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{WithoutSessions: true})
 			if err != nil {
 				return err
 			}
@@ -151,7 +151,7 @@ too few servers, or too little space.`,
 			if err != nil {
 				return cli.Usagef("%w", err)
 			}
-			st, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{})
+			st, err := command.Call(cmd.Context(), g.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{WithoutSessions: true})
 			if err != nil {
 				return err
 			}

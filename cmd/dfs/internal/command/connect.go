@@ -158,7 +158,7 @@ func (g *Env) Admin(ctx context.Context, path string, fn func(context.Context, a
 // LeaderTime is for deadlines that the cluster will judge, because the clock of this machine may be wrong.
 func (g *Env) LeaderTime(ctx context.Context) (now time.Time, err error) {
 	err = g.Admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-		status, err := c.Status(ctx, &adminpb.StatusRequest{})
+		status, err := c.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 		if now = time.Now(); status.GetTimeNanos() != 0 { // the oldest versions do not tell
 			now = time.Unix(0, status.TimeNanos)
 		}

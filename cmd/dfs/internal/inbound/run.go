@@ -108,7 +108,7 @@ func (o *options) checkLevel(ctx context.Context) error {
 	if o.verb != transfer.Import || !strings.HasPrefix(string(o.job.Source), "s3://") || o.Used == nil || o.LacksRole(adminpb.Admin_Status_FullMethodName) {
 		return nil
 	}
-	status, err := command.Call(ctx, o.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{})
+	status, err := command.Call(ctx, o.Admin, "", adminpb.AdminClient.Status, &adminpb.StatusRequest{WithoutSessions: true})
 	if err == nil && status.Level < meta.TrustLevel {
 		return fmt.Errorf("an import from a bucket needs format level %d, and the cluster has %d: finish its upgrade", meta.TrustLevel, status.Level)
 	}
