@@ -49,6 +49,6 @@ func (r *rig) upload(callers, n int, size int64) result {
 // The AWS CLI sends ten parts of 8 MiB at once. None of them is long enough to count as a stream.
 func TestPartsOfAnUploadUseManyDisks(t *testing.T) {
 	shape{model: ssd, servers: 3, disks: 12, policy: "copies=3"}.run(t, func(r *rig) {
-		r.atLeast("MiB/s", r.upload(10, 3, 8*mib).rate(), 400) // one chunk takes 200
+		r.atLeast("MiB/s", r.upload(10, 3, 8*mib).rate(), 400) // a single lane gives 270
 	})
 }
