@@ -66,8 +66,9 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			if err != nil {
 				return dfs.Attr{}, under, err
 			}
-			attr, err = fs.show(ctx, at, attr, (*inode).cacheLeased)
-			return attr, under, err
+			if attr, err = fs.show(ctx, at, attr, (*inode).cacheLeased); !errors.Is(err, dfs.ESTALE) {
+				return attr, under, err
+			}
 		}
 	}
 	defer fs.ahead.HoldTurn(parent)()
@@ -92,8 +93,9 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		if len(reply.Extents) > 0 {
 			fs.leases.CacheExtents(at, &attr, reply.Extents)
 		}
-		attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr)
-		return attr, under, err
+		if attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr); !errors.Is(err, dfs.ESTALE) { // else the file has lost the name meanwhile
+			return attr, under, err
+		}
 	}
 }
 

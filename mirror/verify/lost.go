@@ -25,7 +25,7 @@ func LostChunks(ctx context.Context, admin *adminclient.Client) (n uint64) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	_ = admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		status, err := adminpb.NewAdminClient(conn).Status(ctx, &adminpb.StatusRequest{})
+		status, err := adminpb.NewAdminClient(conn).Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
 		n = status.GetRepair().GetLost()
 		return err
 	})
