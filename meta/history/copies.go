@@ -13,6 +13,8 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/query"
+	"dfs/object"
 )
 
 // This file has what backups and mirrors need of snapshots.
@@ -32,19 +34,45 @@ func (k *Keeper) MakeArea(ctx context.Context, folder dfs.Ino) error {
 }
 
 // CreateForCopy creates a named snapshot of the area around a path. It does without late mounts, since one would stop all rounds.
+// The result is Unflushed only if one of them may write below the path.
 func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path string) (meta.Snapshot, error) {
 	if op.Area != 0 {
 		if err := k.awaitArea(ctx, op.Area); err != nil {
 			return meta.Snapshot{}, err
 		}
 	}
-	made, err := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, likely: strings.SplitN(path, "/", likelyMax)}.one(ctx, op)
+	sn := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, likely: strings.SplitN(path, "/", likelyMax)}
+	began, harmless := k.group.Now(), false
+	sn.onLate = func(late []dfs.SessionID) { harmless = k.areApart(late, op.Area, path) }
+	made, err := sn.one(ctx, op)
+	if harmless && made.Time.Compare(began) > 0 { // else an earlier try has made it
+		made.Unflushed = false
+	}
 	if errors.Is(err, dfs.EMLINK) {
 		err = status.Error(codes.FailedPrecondition, "there are too many named snapshots: remove some of 'dfs snapshot list'")
 	} else if !errors.Is(err, dfs.EEXIST) {
 		err = refusedForFolder(err)
 	}
 	return made, err
+}
+
+// areApart reports whether sessions are known to be limited to other subvolumes, which lie beside a path of an area.
+func (k *Keeper) areApart(sessions []dfs.SessionID, area dfs.Ino, path string) (apart bool) {
+	err := k.node.Frozen(func(v meta.View) error {
+		linked, err := query.MayHaveCrossings(v)
+		apart = !linked && !slices.ContainsFunc(sessions, func(id dfs.SessionID) bool {
+			top, err := v.GetAttr(k.term.Leases.TopOf(id))
+			if err != nil || top.Area == area { // hard links lead anywhere within an area
+				return true
+			}
+			at, err := v.Path(top.Area)
+			_, below := object.Below(path, at)
+			_, above := object.Below(at, path)
+			return err != nil || at == "" || below || above
+		})
+		return err
+	})
+	return apart && err == nil
 }
 
 // Thin removes those snapshots of a list that a schedule would not keep. The newest, the held and the mounted ones stay.

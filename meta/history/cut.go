@@ -53,11 +53,12 @@ func (k *Keeper) NoteUnflushed(ctx context.Context, req *metapb.ReturnRequest) e
 // snapshotter creates snapshots.
 type snapshotter struct {
 	k           *Keeper
-	patience    time.Duration // for the mounts to flush
-	withoutLate bool          // else a late mount makes it fail
-	forCopy     bool          // a lapsed mount is late too: the copy may be the last one
-	lacks       *bool         // is set if a mount was late, which a snapshot below meta.TrustLevel cannot store; may be nil
-	likely      []string      // names that the path of the area may have
+	patience    time.Duration         // for the mounts to flush
+	withoutLate bool                  // else a late mount makes it fail
+	forCopy     bool                  // a lapsed mount is late too: the copy may be the last one
+	lacks       *bool                 // is set if a mount was late, which a snapshot below meta.TrustLevel cannot store; may be nil
+	onLate      func([]dfs.SessionID) // hears of those mounts; may be nil
+	likely      []string              // names that the path of the area may have
 }
 
 // create has the mounts flush, and proposes snapshots of one moment. It fills in the paths of areas.
@@ -123,6 +124,9 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSn
 		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", k.term.MountsText(late), sn.patience)
 	default:
 		k.term.Logger().Warn("a snapshot lacks the last changes of mounts that have not flushed", "mounts", k.term.MountsText(late))
+		if sn.onLate != nil {
+			sn.onLate(late)
+		}
 		if sn.lacks != nil {
 			*sn.lacks = true
 		}

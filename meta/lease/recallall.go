@@ -153,6 +153,16 @@ func (t *Table) NoteTop(id dfs.SessionID, top dfs.Ino) {
 	}
 }
 
+// TopOf returns the top of a session; 0 if that is not known.
+func (t *Table) TopOf(id dfs.SessionID) dfs.Ino {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[id]; s != nil {
+		return s.top
+	}
+	return 0
+}
+
 // Tops lists the tops of the sessions that have one.
 func (t *Table) Tops() []dfs.Ino {
 	t.mu.Lock()

@@ -93,7 +93,7 @@ func (l *Leader) holder(ctx context.Context, req *mirrorpb.HoldRequest) (*mirror
 	case err != nil:
 		return nil, err
 	case !at.IsDir() || at.Ino.IsHidden():
-		return nil, refusef("the source has no folder %.300q within that of the token", req.Path)
+		return nil, refusef("the source has no folder %.300q within that of the token, or that is gone", path.Clean("/"+string(req.Path)))
 	case c != nil && c.Kind != mirrorpb.Copy_SOURCE:
 		return nil, refusef("a mirror needs a source in another cluster: see 'dfs clone' and 'dfs snapshot'")
 	case !mine || c != nil && c.Fence != mirrorpb.Copy_OPEN && dfs.Ino(c.Folder) != at.Ino:
@@ -148,7 +148,7 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	if out.Created = snapshotOf(c, made); err == nil { // only now have the mounts written back their last chmod
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c, out) })
 	}
-	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out.Created))
+	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out))
 }
 
 // removeFormer forgets the earlier mirrors between the same two folders, since a demotion would wait for them in vain.
@@ -167,7 +167,8 @@ func (l *Leader) removeFormer(ctx context.Context, id uint64) {
 }
 
 // judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. It is only as fresh as the oldest mirror that it copies.
-func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s *mirrorpb.Snapshot) error {
+func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, out *mirrorpb.HoldReply) error {
+	s := out.Created
 	for _, m := range l.all() {
 		if m.Kind != mirrorpb.Copy_MIRROR || m.Id == c.Id {
 			continue
@@ -187,6 +188,9 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, s
 		default:
 			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, s.BehindNanos), s.Late || l.isLate(m)
 			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
+			if m.State.MayOpen && c.Kind == mirrorpb.Copy_BACKUP { // that consent was for the users of this cluster
+				out.ClosedAbove, out.GatesAbove = true, ""
+			}
 		}
 	}
 	return nil

@@ -58,11 +58,27 @@ func askForRepository(err error) error {
 	return err
 }
 
-// lastBackup returns nil if somebody has removed it.
+// findBackup also finds one that has got another id from restic, as by a new tag.
+func findBackup(list []restic.Snapshot, id string) (found *restic.Snapshot) {
+	for i, s := range list {
+		if s.ID.String() == id || found == nil && s.Original.String() == id {
+			found = &list[i]
+		}
+	}
+	return found
+}
+
+// lastBackup returns nil if somebody has removed it, or changed its files.
 func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 	list, err := w.repo.Snapshots(ctx)
-	if i := slices.IndexFunc(list, func(s restic.Snapshot) bool { return s.ID.String() == w.state.Backup }); i >= 0 {
-		return &list[i], nil
+	if last := findBackup(list, w.state.Backup); last != nil {
+		if last.ID.String() == w.state.Backup {
+			return last, nil
+		} else if tags, byDFS, _ := w.repo.FirstTags(ctx, *last); byDFS { // else the round reads everything
+			last.Tags = tags
+			return last, nil
+		}
+		return nil, nil
 	} else if errors.Is(err, restic.ErrDamaged) { // which must not stop new backups
 		return nil, nil
 	}

@@ -269,6 +269,9 @@ func (w *worker) rollBack(ctx context.Context, to *mirrorpb.State) error {
 			break
 		}
 	}
+	if errors.Is(err, dfs.EDQUOT) {
+		err = fmt.Errorf("raise the quota that 'dfs quota list' shows as full here, which may be a user's or a group's: %w", err)
+	}
 	if _, releaseErr := w.holdAtHome(ctx, &mirrorpb.HoldRequest{}); err != nil || releaseErr != nil {
 		return fmt.Errorf("cannot go back to the snapshot %s: %w", to.SnapshotName, cmp.Or(err, releaseErr))
 	}

@@ -98,17 +98,14 @@ func (w *worker) newestCopy(ctx context.Context) (tree.Source, error) {
 	} else if err != nil {
 		return nil, askForRepository(err)
 	}
-	i := slices.IndexFunc(list, func(x restic.Snapshot) bool { return x.ID.String() == s.Backup })
-	if i < 0 {
-		i = slices.IndexFunc(list, func(x restic.Snapshot) bool { return x.Original.String() == s.Backup })
-	}
-	if i < 0 {
+	last := findBackup(list, s.Backup)
+	if last == nil {
 		return nil, &verify.Difference{Path: "/", What: "the repository has lost the newest backup"}
 	}
 	_, err = w.repo.Survey(ctx) // a new file could share a lost pack of an older backup
 	repo := w.repo
 	return func(ctx context.Context, sink tree.Sink) error {
-		if err := repo.Read(list[i], "")(ctx, sink); err != nil {
+		if err := repo.Read(*last, "")(ctx, sink); err != nil {
 			return err
 		}
 		return repo.CheckHeaders(ctx)

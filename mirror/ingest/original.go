@@ -15,12 +15,31 @@ import (
 
 // The folders of a backup may still exist in the cluster, at their old places or elsewhere.
 
-// pathToday returns the original of a folder, and then the folders above it; none if it is gone, or out of sight.
-func (b *backup) pathToday(ctx context.Context, id uint64) (list []dfs.Attr, _ error) {
-	if !b.ownIDs || id == 0 {
+// findOriginal returns the folder that stands for the original today, and then those above it. A failover or a restore gives it
+// another inode, so without the old one its path decides.
+func (b *backup) findOriginal(ctx context.Context, top *entry) ([]dfs.Attr, error) {
+	if b.ownIDs {
+		if today, err := b.pathToday(ctx, dfs.Ino(top.ID)); len(today) > 0 || err != nil {
+			return today, err
+		}
+	}
+	ino, err := b.find(ctx, b.fs.Root(), b.originalPath())
+	if err != nil || b.topless {
+		return nil, err
+	}
+	return b.pathToday(ctx, ino)
+}
+
+func (b *backup) originalPath() string {
+	return path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
+}
+
+// pathToday returns a folder, and then the folders above it; none if it is gone, or out of sight.
+func (b *backup) pathToday(ctx context.Context, ino dfs.Ino) (list []dfs.Attr, _ error) {
+	if ino == 0 {
 		return nil, nil
 	}
-	at, err := b.fs.GetAttr(ctx, dfs.Ino(id))
+	at, err := b.fs.GetAttr(ctx, ino)
 	for ; err == nil && at.IsDir() && at.Nlink > 0 && len(list) < dfs.PathMax; at, err = b.parentOf(ctx, at.Ino) {
 		if list = append(list, at); at.Ino == b.fs.Root() {
 			return list, nil
@@ -37,27 +56,23 @@ func (b *backup) refuseWrongDepth(ctx context.Context, top *entry) error {
 	if !b.Delete || !b.targetHasFiles() || b.inPlace {
 		return nil
 	}
-	if above, err := b.targetIsAbove(ctx, top); above || err != nil {
+	if above, err := b.targetIsAbove(ctx); above || err != nil {
 		return cmp.Or(err, cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target"))
 	}
-	above, err := b.pathToday(ctx, uint64(b.top.Ino))
-	if b.kinship(top, &b.top) != same && slices.ContainsFunc(above, func(a dfs.Attr) bool { return b.isOriginal(top, &a) }) {
+	above, err := b.pathToday(ctx, b.top.Ino)
+	if b.kinship(top, &b.top) != same && slices.ContainsFunc(above, func(a dfs.Attr) bool { return a.Ino != b.top.Ino && len(b.today) > 0 && a.Ino == b.today[0].Ino }) {
 		return cli.Refusedf("the target lies within the folder that is restored, and --delete would empty it for all of that folder. Nothing was changed: name its part of the backup with --only")
 	}
 	return err
 }
 
 // targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
-func (b *backup) targetIsAbove(ctx context.Context, top *entry) (bool, error) {
-	today, err := b.pathToday(ctx, top.ID)
-	if err != nil {
-		return false, err
-	}
-	if slices.ContainsFunc(today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) ||
+func (b *backup) targetIsAbove(ctx context.Context) (bool, error) {
+	if slices.IndexFunc(b.today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) > 0 ||
 		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
 		return true, nil
 	}
-	at := path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
+	at := b.originalPath()
 	ino, err := b.find(ctx, b.fs.Root(), at)
 	if ino == 0 && !b.ownIDs { // another cluster may have another layout
 		return false, err
@@ -73,10 +88,9 @@ func (b *backup) targetIsAbove(ctx context.Context, top *entry) (bool, error) {
 
 // lookAtOriginal decides whether the target must be private: for the folders above the original, as they were, and unless
 // it is that original, for what keeps users from that today.
-func (b *backup) lookAtOriginal(ctx context.Context, top *entry) error {
-	today, err := b.pathToday(ctx, top.ID)
+func (b *backup) lookAtOriginal(ctx context.Context, top *entry) (err error) {
 	gates, closedBy := slices.Clone(b.above), []uint32(nil)
-	if len(today) > 0 && !b.inPlace {
+	if today := b.today; len(today) > 0 && (today[0].Ino != b.top.Ino || len(b.missing) > 0) {
 		var who string
 		if who, err = b.newReaderOf(ctx, &today[0], top); who != "" {
 			b.whyPrivate, closedBy = "the original keeps "+who+" out today", []uint32{0}
@@ -96,7 +110,7 @@ func (b *backup) lookAtOriginal(ctx context.Context, top *entry) error {
 }
 
 // goesBack reports whether the restore may undo what has taken a file from a reader since. Nothing can prove that it does not:
-// the file may have been copied to a private place, and removed.
+// the file may have been copied to a private place, and removed. Another cluster may have the same users.
 func (b *backup) goesBack(ctx context.Context) bool {
-	return b.ownIDs && !b.NewReaders && (b.inPlace || !b.isClosed(ctx, b.top, 0))
+	return !b.NewReaders && (b.inPlace || !b.isClosed(ctx, b.top, 0))
 }

@@ -92,10 +92,11 @@ type backup struct {
 	repo      *restic.Repo
 	snapshot  restic.Snapshot
 	settings  []byte
-	inPlace   bool     // the target is the original
-	lacks     [][]byte // see settings.Lacks
-	lastNames []string // of the paths that it lacks or has excluded
-	saved     []uint64 // for leftOut: its inode numbers, in order
+	today     []dfs.Attr // see findOriginal
+	inPlace   bool       // the target is the original
+	lacks     [][]byte   // see settings.Lacks
+	lastNames []string   // of the paths that it lacks or has excluded
+	saved     []uint64   // for leftOut: its inode numbers, in order
 
 	keyFile string // by which spares knows the repository
 	asked   string // the folder in which it has last looked
@@ -161,6 +162,9 @@ func (b *backup) open(ctx context.Context) error {
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
+	if b.today, err = b.findOriginal(ctx, top); err != nil {
+		return err
+	}
 	if err := b.refuseWrongDepth(ctx, top); err != nil {
 		return err
 	}
@@ -170,7 +174,7 @@ func (b *backup) open(ctx context.Context) error {
 	if b.lacks = exclude.FromTags(exclude.Tags(settings.Lacks(b.settings)), string(b.Only)); len(b.lacks) > 0 {
 		b.note("it has copied a mirror that excluded %q, which --delete leaves", b.lacks)
 	}
-	return b.findExcluded(ctx, top, given, slices.Concat(b.snapshot.Tags, exclude.Tags(settings.Lacks(b.settings))))
+	return b.findExcluded(ctx, given, slices.Concat(b.snapshot.Tags, exclude.Tags(settings.Lacks(b.settings))))
 }
 
 // eachAround calls fn for the restored folder, and then for those above it in the backup.
@@ -194,7 +198,7 @@ func (b *backup) noteLessSafe(ctx context.Context) {
 }
 
 // findExcluded prepares Delete for excluded files that have moved since. given is what the user excludes.
-func (b *backup) findExcluded(ctx context.Context, top *entry, given [][]byte, tags []string) error {
+func (b *backup) findExcluded(ctx context.Context, given [][]byte, tags []string) error {
 	if !b.Delete || !b.targetHasFiles() {
 		return nil
 	}
@@ -212,7 +216,9 @@ func (b *backup) findExcluded(ctx context.Context, top *entry, given [][]byte, t
 			return cli.Refusedf("the backup has excluded %q, which is not at that path, so --delete could remove it under another name. Nothing was changed: move it back, or name its old and any new path with --exclude", p)
 		}
 	}
-	if len(exclude.FromTags(tags, "/")) == 0 || !b.isOriginal(top, &b.top) || !b.Confirmed {
+	if len(exclude.FromTags(tags, "/")) == 0 || !b.Confirmed {
+		return nil
+	} else if b.saved = []uint64{}; !b.ownIDs {
 		return nil
 	}
 	err := b.walk(ctx, func(e *entry) error { b.saved = append(b.saved, e.ID); return nil })
@@ -220,7 +226,7 @@ func (b *backup) findExcluded(ctx context.Context, top *entry, given [][]byte, t
 	return err
 }
 
-// leftOut reports whether a path of the original leads to an inode that existed at the time of the backup, and is not in it.
+// leftOut reports whether a path leads to an inode that existed at the time of the backup, and is not known to be in it.
 // Across a boundary mv makes a new inode, and keeps only the mtime.
 func (b *backup) leftOut(ctx context.Context, at string) bool {
 	if b.saved == nil {

@@ -256,7 +256,8 @@ func TestBackupAndDiffSayThatAMountHasNotWrittenBack(t *testing.T) {
 	h.startMirror()
 	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
 	h.run(0, env+"echo secret >$V/pw; mkdir top; echo old >top/f; dfs backup add top $V/r; dfs snapshot create s")
-	f, err := os.Create(h.mount(t, "op-timeout=5m").dir + "/top/f")
+	h.run(0, env+"dfs quota set top 1G; mkdir beside; dfs backup add beside $V/beside")
+	f, err := os.Create(h.mount(t, "op-timeout=5m", "path=/top").dir + "/f")
 	must(t, err)
 	defer f.Close()
 	must(t, f.Sync())
@@ -267,10 +268,27 @@ func TestBackupAndDiffSayThatAMountHasNotWrittenBack(t *testing.T) {
 		}
 		_, err = f.WriteString("new")
 		must(t, err)
-		h.run(0, env+"cd $V; export DFS_MASTERS="+h.addrs[0]+"; "+failsWith("dfs backup now --root /top", "mount")+failsWith("dfs diff --root /top --since s", "did not write back"))
+		h.run(0, env+"cd $V; export DFS_MASTERS="+h.addrs[0]+"; dfs backup now --root /beside & "+failsWith("dfs backup now --root /top", "mount")+failsWith("dfs diff --root /top --since s", "did not write back")+"wait $!")
 	}()
 	must(t, f.Sync())
 	h.run(0, env+`dfs backup restore $V/r top -y 2>$V/said && exit 1; grep new top/f; set -- $(grep -o -e '--id [0-9a-f]*' $V/said)
 		`+failsWith("dfs backup restore $V/r late -y $1 $2", "short or empty")+`dfs backup restore $V/r whole -y $3 $4; grep old whole/f
 		dfs backup now top; dfs backup restore $V/r next -y; grep new next/f`)
+}
+
+func TestRestoreKnowsItsOriginalAfterAFailover(t *testing.T) {
+	tool(t, "restic", "restic")
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	a.startMirror()
+	b.startMirror()
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
+	a.run(0, env+`echo secret >$V/pw; mkdir -p p/site/raw p/site/sub; echo x | tee p/site/raw/f p/site/sub/f; dfs backup add p/site $V/r --exclude /raw
+		restic --no-cache -r $V/r tag --add keep latest; dfs backup now p/site; test $(ls $V/r/snapshots | wc -l) = 1
+		export DFS_MASTERS=`+a.addrs[0]+`; chmod 700 p; dfs auth require; dfs auth token --role mirror --path /p/site -o name >$V/token`)
+	b.run(0, env+"mkdir p; "+failsWith("dfs mirror add "+a.addrs[0]+" p/site --token-file $V/token", "accept")+`dfs mirror accept p/site
+		dfs backup add p/site $V/m; dfs backup restore $V/m hidden -y; test $(stat -c %a hidden) = 700
+		dfs mirror promote p/site; mv p/site/raw/f p/site/moved; touch p/site/new; dfs backup restore $V/r p/site --delete -y; test -s p/site/moved -a ! -e p/site/new
+		`+failsWith("dfs backup restore $V/r p/site/sub --delete -y", "lies within")+failsWith("dfs backup restore $V/r beside", "lost access since")+`
+		chmod 700 p/site; dfs backup restore $V/r beside -y; test $(stat -c %a beside) = 700`)
 }
