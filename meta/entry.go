@@ -40,6 +40,7 @@ const (
 	CopySettingsTable = 42 // by the id of a mirror, plus a count: the parts of its source's settings
 	ForeignTable      = 43 // by area: a marker, while it is a mirror
 	PurgedTable       = 44 // by area: its revision is the first snapshot after a purge. The state writes it itself
+	RestoringTable    = 45 // by folder: it may be the target of an unfinished restore from a backup
 )
 
 // Bounds of entries.

@@ -83,4 +83,4 @@ type Progress struct {
 type Question struct{ HasFiles bool }
 
 // GoesBack is what a user confirms before a folder gets an earlier state.
-const GoesBack = "files and folders get their places and permissions of then. Whomever those admit can read them, also users who have lost access since by a chmod, a move or a removal, and can read what snapshots and the trash have of those folders"
+const GoesBack = "files and folders get their old places and permissions. So users who have lost access since, by a chmod, a move or a removal, can read them again, with their snapshots and trash"

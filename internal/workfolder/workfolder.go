@@ -52,3 +52,7 @@ func IsStaged(folder dfs.Ino, name string) bool {
 func stagedName(folder dfs.Ino, hash string) string {
 	return fmt.Sprintf("%s%s%.6x", stagedPrefix, hash, sha256.Sum256(fmt.Appendln(nil, uint64(folder), hash)))
 }
+
+// RestoringXattr marks the target of an unfinished restore with the id of the backup. It goes when the folder gets the
+// attributes of its record, which is the last step.
+const RestoringXattr = dfs.XattrTrusted + "dfs.restoring"

@@ -71,6 +71,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isPublished)
 	} else if req.Ruled {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
+	} else if req.Restoring {
+		return &mirrorpb.DeltaReply{}, l.noteRestore(ctx, cred, folder)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

@@ -17,7 +17,6 @@ import (
 	"dfs/internal/exclude"
 	"dfs/meta"
 	"dfs/meta/duty"
-	"dfs/object"
 	"dfs/proto/mirrorpb"
 	"dfs/rpc"
 )
@@ -143,10 +142,17 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	if err != nil || req.Create == 0 {
 		return out, err
 	}
+	restoring, err := l.restoringAround(ctx, c, f.path) // it may end just after the snapshot
+	if err != nil {
+		return nil, err
+	}
 	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
 	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
 	if out.Created = snapshotOf(c, made); err == nil { // only now have the mounts written back their last chmod
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c, out) })
+	}
+	if out.Created.Restoring = restoring; !restoring && err == nil {
+		out.Created.Restoring, err = l.restoringAround(ctx, c, f.path)
 	}
 	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out))
 }
@@ -175,10 +181,7 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, o
 		}
 		at, _ := l.folder(ctx, m.Folder)
 		at.path = cmp.Or(at.path, string(m.Path))
-		below, inside := object.Below(f.path, at.path)
-		for p := path.Join("/", below); inside && p != "/"; p = path.Dir(p) {
-			inside = !exclude.Matches(c.Plan.Exclude, p)
-		}
+		inside := copied(c, f.path, at.path)
 		switch around := contains(at.path, f.path); {
 		case (inside || around) && mayBeTorn(m, s.Number):
 			return refusef("the mirror %q is in the middle of a round: wait for its end, or --exclude it", at.path)
@@ -188,6 +191,7 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, o
 		default:
 			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, s.BehindNanos), s.Late || l.isLate(m)
 			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
+			s.Restoring = s.Restoring || m.State.Base.GetRestoring()
 			if m.State.MayOpen && c.Kind == mirrorpb.Copy_BACKUP { // that consent was for the users of this cluster
 				out.ClosedAbove, out.GatesAbove = true, ""
 			}

@@ -126,7 +126,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	}
 	d, err := w.changes(ctx, r)
 	same := parent != nil && w.formerPatterns() == nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove && parent.Above() == r.GatesAbove &&
-		(r.to.Unflushed || !parent.Unflushed()) && slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
+		(r.to.Unflushed || r.to.Restoring || parent.Lacks() == "") && slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
 	if r.backup = w.state.Backup; err != nil {
 		return err
 	} else if same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {
@@ -135,6 +135,9 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	tags := append(exclude.Tags(w.copy.Plan.Exclude), fmt.Sprint("dfs-snapshot=", r.to.Number))
 	if behind := time.Duration(r.to.BehindNanos).Round(time.Second); behind > 0 {
 		tags = append(tags, restic.BehindTag+behind.String())
+	}
+	if r.to.Restoring {
+		tags = append(tags, restic.RestoringTag)
 	}
 	if r.to.Unflushed {
 		tags = append(tags, restic.UnflushedTag)

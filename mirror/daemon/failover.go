@@ -15,8 +15,8 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/internal/workfolder"
 	"dfs/mirror/settings"
-	"dfs/mirror/tree"
 	"dfs/mirror/verify"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
@@ -45,7 +45,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
 	var purged string
-	unflushed := to.Base.GetUnflushed()
+	unflushed := to.Base.GetUnflushed() || to.Base.GetRestoring()
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		all, i, err := w.findSnapshot(ctx, c.PromoteTo)
 		if err != nil {
@@ -95,12 +95,12 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	}
 	noteFirst := func(text string) { s.Note = strings.TrimSuffix(text+"; "+s.Note, "; ") }
 	if unflushed {
-		noteFirst("a mount of the source had not written back, so files that it was rewriting may be short or empty: earlier snapshots have them")
+		noteFirst("a mount of the source had not written back, or a restore there was not finished, so files may be short or missing: earlier snapshots have them")
 	}
 	if purged != "" {
 		noteFirst(fmt.Sprintf("purged files have not come back, such as %.200q", purged))
 	}
-	if id, err := w.fs.GetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), tree.RestoringXattr); err == nil {
+	if id, err := w.fs.GetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), workfolder.RestoringXattr); err == nil {
 		noteFirst(fmt.Sprintf("its source had only a part of the backup %.8q: repeat that restore here", id))
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {

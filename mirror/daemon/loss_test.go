@@ -13,10 +13,10 @@ import (
 
 	"dfs/client"
 	"dfs/internal/transfer"
+	"dfs/internal/workfolder"
 	"dfs/mirror/ingest"
 	"dfs/mirror/settings"
 	"dfs/mirror/store"
-	"dfs/mirror/tree"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -178,7 +178,7 @@ func TestUnreadableMirrorIsNotWhole(t *testing.T) {
 
 func TestPromotionNamesAnUnfinishedRestore(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
-		check(source.fs.SetXattr(t.Context(), root, dfs.Ino(source.top), tree.RestoringXattr, []byte("0123456789"), 0))
+		check(source.fs.SetXattr(t.Context(), root, dfs.Ino(source.top), workfolder.RestoringXattr, []byte("0123456789"), 0))
 		target.now(id)
 		if note := target.promote(id).Note; !strings.Contains(note, `part of the backup "01234567"`) {
 			t.Errorf("the note is %q", note)

@@ -243,7 +243,7 @@ func (w *writer) apply(ctx context.Context, r *tree.Record) error {
 		if r.Kind == tree.Enter {
 			w.refused = 1
 		}
-		return at.wrap(w.lose(at, errors.New("dfs reserves this name")))
+		return at.wrap(w.lose(at, fmt.Errorf("%w: dfs reserves this name", ErrSkip)))
 	case w.dir == nil:
 		if w.based = r.InBase; w.based {
 			w.Delete, w.Keep, w.Compare, w.Staging = false, nil, false, nil

@@ -42,7 +42,7 @@ type entry struct {
 	// Of a folder.
 	open      *openFolder // nil unless it is local
 	identity  string      // no other folder of the source has had it; empty: nothing shows that
-	partOf    string      // see tree.RestoringXattr
+	partOf    string      // see workfolder.RestoringXattr
 	mounted   bool        // it is a mount point below the top
 	recreated bool        // Delete replaces old as a whole
 	shutsOut  string      // somebody who could enter old, or a folder above it, and whom the source keeps out there

@@ -79,6 +79,7 @@ type job struct {
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
 	mixed         bool        // a name that the source lacks has stayed
 	private       bool        // a folder above the source keeps some users out, and none at or above the target does
+	omits         string      // stands for the --exclude of a restore in its mark
 	whyPrivate    string      // continues "because"
 	keeper        uint32      // who owns the target then
 	unsure        atomic.Bool // a file was not copied, and the target may have its last good copy under any name

@@ -76,7 +76,9 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 	return l.readAhead(ctx, folder.BlockBytes, func(ctx context.Context, emit func(*entry)) error {
 		l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
 			if e.in == nil && e.err == nil { // the top is open, so its mounts stay from here on
-				e.err = l.checkMounts()
+				if e.err = l.checkMounts(); markAbove(string(l.Source)) {
+					e.lacks = append(e.lacks, errRestoring)
+				}
 			}
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)

@@ -16,6 +16,7 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/internal/workfolder"
 	"dfs/mirror/tree"
 )
 
@@ -281,8 +282,8 @@ func (f *localFile) readXattrs() error {
 			return err
 		case err != nil:
 			e.lacks = append(e.lacks, fmt.Errorf("the attribute %q: %w", name, err))
-		case name == tree.RestoringXattr:
-			e.lacks = append(e.lacks, errors.New("any files that this folder lacks, because its restore from a backup is not finished"))
+		case name == workfolder.RestoringXattr:
+			e.lacks = append(e.lacks, errRestoring)
 		case name == "system.nfs4_acl":
 			if !onlyMode([]byte(value)) {
 				e.lacks = append(e.lacks, errors.New("its NFSv4 ACL: dfs has only POSIX ACLs, so the mode decides"))

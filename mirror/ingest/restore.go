@@ -1,10 +1,12 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"path"
 	"slices"
@@ -138,9 +140,6 @@ func (b *backup) open(ctx context.Context) error {
 	} else if !byDFS && b.Delete && b.targetHasFiles() {
 		return cli.Refusedf("restic has written this backup, and does not record all that it has left out, so --delete could take a last copy: restore without it, or into a new folder")
 	}
-	if err := b.checkFlushed(all); err != nil {
-		return err
-	}
 	if b.sourceID = b.snapshot.ID.String() + string(b.Only); byDFS { // else the IDs only count its names
 		b.sourceID, b.ownIDs = b.snapshot.Host, b.snapshot.Host == restic.HostOf(uint64(b.fs.ClusterMap().Cluster))
 	}
@@ -148,6 +147,9 @@ func (b *backup) open(ctx context.Context) error {
 		b.note("restic does not record who could enter the top, so a new target is private, and any other keeps its permissions")
 	}
 	given := b.Exclude
+	if len(given) > 0 {
+		b.omits = fmt.Sprintf(" %08x", crc32.ChecksumIEEE(bytes.Join(given, []byte{0})))
+	}
 	if never := exclude.FromTags(b.snapshot.Tags, string(b.Only)); len(never) > 0 { // Delete would take their only copy
 		b.Exclude = append(b.Exclude, never...)
 		b.note("it has excluded %q, which stays as it is", never)
@@ -158,6 +160,9 @@ func (b *backup) open(ctx context.Context) error {
 		return err
 	}
 	if err := b.refuseHalfResult(ctx); err != nil {
+		return err
+	}
+	if err := b.checkWhole(all); err != nil {
 		return err
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)

@@ -151,14 +151,14 @@ func (j *job) leaderSays(ctx context.Context, dir dfs.Ino, question *mirrorpb.De
 func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	switch {
 	case e.in == nil && len(j.missing) == 0:
-		return j.takeTop(ctx, e, j.note)
+		return cmp.Or(j.takeTop(ctx, e, j.note), j.keepMark(ctx, e))
 	case e.in != nil && e.in.old.IsDir() && e.in.old.Size > 0 && !e.in.recreated:
 		if e.old, err = folder.Lookup(ctx, j.fs, e.in.old.Ino, e.Name); err != nil {
 			return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
 		}
 		e.recreated = j.Delete && !j.NewReaders && len(j.Password) == 0 && e.old.IsDir() && j.kinship(e, &e.old) == another
 	}
-	return nil
+	return j.keepMark(ctx, e)
 }
 
 // keepXattrs gives an entry those of an inode of the target, except the ones that describe its old bytes.

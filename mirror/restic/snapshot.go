@@ -34,8 +34,18 @@ const PrivateTag = "dfs-private"
 // UnflushedTag marks a backup that may lack the last changes of a mount. A file that was being rewritten may be empty in it.
 const UnflushedTag = "dfs-unflushed"
 
-// Unflushed reports whether a backup has that tag.
-func (s *Snapshot) Unflushed() bool { return slices.Contains(s.Tags, UnflushedTag) }
+// RestoringTag marks a backup that has half the result of a restore.
+const RestoringTag = "dfs-restoring"
+
+// Lacks says what these two tags mean for a backup; empty if it has neither.
+func (s *Snapshot) Lacks() string {
+	if slices.Contains(s.Tags, RestoringTag) {
+		return "what an unfinished restore had yet to bring back"
+	} else if slices.Contains(s.Tags, UnflushedTag) {
+		return "the last changes of a mount that did not write back in time, so files that it was rewriting may be short or empty"
+	}
+	return ""
+}
 
 // AboveTag begins the tag that has the permissions of all folders above such a one.
 const AboveTag = "dfs-above="

@@ -162,7 +162,3 @@ func within(ranges []Range, size int64) bool {
 	}
 	return end <= size
 }
-
-// RestoringXattr marks the target of an unfinished restore with the id of the backup. It goes when the folder gets the
-// attributes of its record, which is the last step.
-const RestoringXattr = dfs.XattrTrusted + "dfs.restoring"

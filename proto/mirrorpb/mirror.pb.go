@@ -453,6 +453,7 @@ type DeltaRequest struct {
 	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
 	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
+	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -567,6 +568,13 @@ func (x *DeltaRequest) GetPublished() bool {
 func (x *DeltaRequest) GetRuled() bool {
 	if x != nil {
 		return x.Ruled
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
 	}
 	return false
 }
@@ -1186,6 +1194,7 @@ type Snapshot struct {
 	Final         bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`                                // the folder was demoted by then
 	BehindNanos   int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"` // the folder is in a mirror, which had this age
 	Late          bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                  // and was late
+	Restoring     bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                        // it has half the result of a restore from a backup
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1258,6 +1267,13 @@ func (x *Snapshot) GetBehindNanos() int64 {
 func (x *Snapshot) GetLate() bool {
 	if x != nil {
 		return x.Late
+	}
+	return false
+}
+
+func (x *Snapshot) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
 	}
 	return false
 }
@@ -3855,7 +3871,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xe0\x02\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xfe\x02\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3869,7 +3885,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\ffrom_exclude\x18\n" +
 	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\x12\x1c\n" +
 	"\tpublished\x18\v \x01(\bR\tpublished\x12\x14\n" +
-	"\x05ruled\x18\f \x01(\bR\x05ruled\"\x1e\n" +
+	"\x05ruled\x18\f \x01(\bR\x05ruled\x12\x1c\n" +
+	"\trestoring\x18\r \x01(\bR\trestoring\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
@@ -3953,7 +3970,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06Origin\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x1a\n" +
-	"\brestores\x18\x03 \x01(\x04R\brestores\"\xac\x01\n" +
+	"\brestores\x18\x03 \x01(\x04R\brestores\"\xca\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
@@ -3961,7 +3978,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\tunflushed\x18\x03 \x01(\bR\tunflushed\x12\x14\n" +
 	"\x05final\x18\x04 \x01(\bR\x05final\x12!\n" +
 	"\fbehind_nanos\x18\x05 \x01(\x03R\vbehindNanos\x12\x12\n" +
-	"\x04late\x18\x06 \x01(\bR\x04late\"\x9f\a\n" +
+	"\x04late\x18\x06 \x01(\bR\x04late\x12\x1c\n" +
+	"\trestoring\x18\a \x01(\bR\trestoring\"\x9f\a\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +

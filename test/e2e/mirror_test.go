@@ -292,3 +292,18 @@ func TestRestoreKnowsItsOriginalAfterAFailover(t *testing.T) {
 		`+failsWith("dfs backup restore $V/r p/site/sub --delete -y", "lies within")+failsWith("dfs backup restore $V/r beside", "lost access since")+`
 		chmod 700 p/site; dfs backup restore $V/r beside -y; test $(stat -c %a beside) = 700`)
 }
+
+func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	a.startMirror()
+	b.startMirror()
+	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
+	a.run(0, env+`echo secret >$V/pw; mkdir -p top/d/s $V/other; head -c 3M /dev/urandom >top/d/s/f; dfs quota set top 1G
+		dfs backup add top/d $V/d; dfs backup add top/d/s $V/s; rm top/d/s/f; dfs quota set top 1M; `+failsWith("dfs backup restore $V/d top/d -y", "quota")+`
+		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s; dfs import $V/other top/d --allow-new-readers; dfs backup now top/d/s | grep 'half the result'
+		`+failsWith("dfs backup restore $V/s beside -y", "last whole one")+failsWith("dfs import top/d/s copy", "not finished")+`
+		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token`)
+	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; "+failsWith("dfs mirror promote top", "not finished"))
+	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
+}
