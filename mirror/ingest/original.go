@@ -24,7 +24,7 @@ func (b *backup) findOriginal(ctx context.Context, top *entry) ([]dfs.Attr, erro
 		}
 	}
 	ino, err := b.find(ctx, b.fs.Root(), b.originalPath())
-	if err != nil || b.topless {
+	if err != nil || b.topless || ino == b.fs.Root() { // every cluster has a root
 		return nil, err
 	}
 	return b.pathToday(ctx, ino)
