@@ -64,7 +64,8 @@ func TestScanGoesOnBesideALaterOne(t *testing.T) {
 		wg.Go(func() { ask("b", false, time.Hour+time.Minute) })
 		time.Sleep(time.Minute)
 		ask("a", true, time.Hour)
-		ask("c", false, 2*time.Hour)
+		time.Sleep(time.Second) // its other caller leaves too
+		ask("c", false, 2*time.Hour+time.Second)
 		if _, err := s.Await(t.Context(), "a", true, nil); !errors.Is(err, errNotBegun) {
 			t.Errorf("an old result still takes memory: %v", err)
 		}
