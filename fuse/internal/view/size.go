@@ -11,10 +11,17 @@ import (
 // sizes bounds the size that the kernel has for a file.
 type sizes struct {
 	told  uint64 // in the last reply, or by a later write
-	most  uint64 // it has no larger one
+	most  uint64 // it has no larger one, if it has believed the short reads
 	done  uint64 // the local writes up to here have returned
 	least uint64 // it has had no smaller one since the last write
+
+	// beforeRead is most before a short read lowered it; 0: a reply has arrived for sure since. The kernel ignores the end
+	// of a read if any reply with attributes has overlapped it. The next size that it takes then clears the last page.
+	beforeRead uint64
 }
+
+// ceiling is the largest size that the kernel can have.
+func (s *sizes) ceiling() uint64 { return max(s.most, s.beforeRead) }
 
 // tellSize notes the size in a reply.
 func (v *view) tellSize(size uint64, certain bool) {
@@ -22,13 +29,13 @@ func (v *view) tellSize(size uint64, certain bool) {
 		v.wrote = 0
 	}
 	if certain {
-		v.sizes, v.short, v.guessed = sizes{size, size, size, size}, false, false
+		v.sizes, v.short, v.guessed = sizes{told: size, most: size, done: size, least: size}, false, false
 		return
 	}
 	if size < v.told {
 		v.proof = proof{}
 	}
-	v.sizes, v.short = sizes{size, max(size, v.most), min(size, v.done), v.least}, v.short || size > v.told
+	v.told, v.most, v.done, v.short = size, max(size, v.most), min(size, v.done), v.short || size > v.told
 }
 
 // Emptied notes an open that truncates a file.
@@ -103,6 +110,7 @@ func (t *Table) TakesEnd(ino dfs.Ino, r Request, read ShortRead) (takes, shrinks
 		switch {
 		case v.most <= read.End:
 		case v.busy == 0 && since > 0 && (since > queued || *refused || after > v.quiet):
+			v.beforeRead = v.ceiling()
 			v.most, v.told, v.least, shrinks = read.End, min(v.told, read.End), min(v.least, read.End), true
 			v.guessed = true
 			v.quiet, v.proof = clock(time.Now()), proof{} // the new size disturbs the other requests of a read-ahead

@@ -72,7 +72,7 @@ var epoch = time.Now()
 func clock(t time.Time) time.Duration { return t.Sub(epoch) }
 
 // doubted reports whether the kernel may have other rights than in the last reply, or a larger size.
-func (v *view) doubted() bool { return v.trust != Sure || v.most > v.told }
+func (v *view) doubted() bool { return v.trust != Sure || v.ceiling() > v.told }
 
 // confirm ends the doubt if a request shows that the kernel has taken a reply of the proof.
 func (t *Table) confirm(v *view, r Request) {
@@ -82,6 +82,7 @@ func (t *Table) confirm(v *view, r Request) {
 	}
 	if (r.Thread == p.first || r.Thread == p.last) && t.madeAfter(r) >= p.at || clock(r.Began)-p.at > transit {
 		v.trust, v.most, v.guessed, v.proof = Sure, v.told, v.guessed || v.most > v.told, proof{}
+		v.beforeRead = 0
 	}
 }
 
@@ -139,9 +140,9 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 		v.trust, v.proof = Changed, proof{}
 	}
 	if overtaken := a.Size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
-		v.least, v.resized = min(v.least, a.Size), v.resized || !r.Certain && (a.Size != v.least || a.Size != v.most)
-		if a.Size < v.most && !r.Certain {
-			v.cut = Cut{max(v.cut.From, v.most), a.Size}
+		v.least, v.resized = min(v.least, a.Size), v.resized || !r.Certain && (a.Size != v.least || a.Size != v.ceiling())
+		if a.Size < v.ceiling() && !r.Certain {
+			v.cut = Cut{max(v.cut.From, v.ceiling()), a.Size}
 		}
 	}
 	v.tellSize(a.Size, r.Certain)

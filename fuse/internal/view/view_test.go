@@ -178,3 +178,25 @@ func TestNoReplyIsHiddenAfterAnotherMountsTruncation(t *testing.T) {
 		}
 	})
 }
+
+func TestShortReadDoesNotEndTheGuardOfWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		table, a := &Table{}, &dfs.Attr{Ino: ino, Size: 9000}
+		table.Tell(a, Request{Certain: true}, leased)
+		table.TakesEnd(ino, by(2), ShortRead{End: 50, Size: 50}) // the kernel may have discarded this end
+		for a.Size = 50; a.Size < 53; a.Size++ {
+			ask(table, a, 2)
+			if cut, pending := table.UnguardedCut(ino); !pending || cut != (Cut{9000, a.Size}) || !table.BeginWriteCall(ino, 1) {
+				t.Fatalf("the kernel may clear a write at %d unnoticed: %v, pending %v", a.Size, cut, pending)
+			}
+			table.Write(ino, 1, func() uint64 { return a.Size + 1 })
+		}
+		time.Sleep(2 * transit)
+		ask(table, a, 2)
+		ask(table, a, 2)
+		table.Write(ino, 1, func() uint64 { return a.Size })
+		if ask(table, a, 2); table.BeginWriteCall(ino, 1) {
+			t.Error("writes still wait, though the kernel has taken the size")
+		}
+	})
+}

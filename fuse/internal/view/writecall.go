@@ -44,7 +44,7 @@ type Cut struct{ From, To uint64 }
 func (t *Table) UnguardedCut(ino dfs.Ino) (cut Cut, pending bool) {
 	t.edit(ino, func(v *view) {
 		if !v.call.Begun {
-			cut, pending = v.cut, v.cut.From > 0 && v.most > v.told
+			cut, pending = v.cut, v.cut.From > 0 && v.ceiling() > v.told
 		}
 	})
 	return cut, pending
