@@ -100,6 +100,11 @@ func (l *Leader) add(ctx context.Context, req *mirrorpb.AddRequest) (*mirrorpb.C
 		return nil, err
 	}
 	isNew := l.all().find(req) == nil
+	if isNew {
+		if err := l.refuseSuccessor(ctx, req); err != nil {
+			return nil, err
+		}
+	}
 	newMirror := isNew && req.Kind == mirrorpb.Copy_MIRROR
 	if isNew && req.Secrets == nil {
 		return nil, refusef("a new copy needs its secrets")

@@ -77,6 +77,22 @@ func (l *Leader) followSuccessor(ctx context.Context, c *mirrorpb.Copy) error {
 	return err
 }
 
+// refuseSuccessor refuses a new backup if the upkeep is about to give its folder the same one.
+func (l *Leader) refuseSuccessor(ctx context.Context, req *mirrorpb.AddRequest) error {
+	for _, c := range l.all() {
+		if c.Plan.GetPlace() != req.Plan.Place {
+			continue
+		}
+		if err := l.followSuccessor(ctx, c); err != nil {
+			return err
+		}
+		if found := l.all().find(req); found != nil && found.Id == c.Id && c.Folder != req.Folder {
+			return refusef("a removed folder with this path has that backup already: to go on with the new folder, run 'dfs backup accept'")
+		}
+	}
+	return nil
+}
+
 // expire takes its snapshots from a copy that is late, if space is short or a week has passed. Its next round reads everything.
 func (l *Leader) expire(ctx context.Context, c *mirrorpb.Copy) error {
 	patience := holdFor + time.Duration(c.Plan.EveryNanos)

@@ -135,7 +135,8 @@ END
 		for to in open ann/again; do dfs backup restore $V/mail $to --password-file pw -y; done; test "$(stat -c %a open ann/again | xargs)" = "700 755"
 		dfs snapshot create swap; mv ann/mail ann/old; mv ann/again ann/mail; dfs diff ann/old --since swap; `+failsWith("dfs diff ann/mail --since swap", "something else")+
 			`rm -r ann; mkdir -p ann/mail; `+failsWith("dfs diff ann/mail --since swap", "something else"),
-		env+"dfs backup add ann/mail $V/mail --password-file pw; "+failsWith("dfs backup remove --root /ann/mail --yes", "2 entries"),
+		env+failsWith("dfs backup add ann/mail $V/mail --password-file pw", "dfs backup accept")+"dfs backup accept ann/mail; dfs backup add ann/mail $V/second --password-file pw; "+
+			failsWith("dfs backup remove --root /ann/mail --yes", "2 entries"),
 		failsWith("dfs diff site --since 2020-02-03", "as old as 2020-02-03 00:00:00"),
 		env+"echo other >pw2; RESTIC_PASSWORD_FILE=pw2 dfs backup add site $V/site; "+failsWith("dfs backup add site $V/site --password-file pw2", "right secrets"),
 		failsWith("dfs backup add site vault --password-file pw", "on a mount of dfs"),
