@@ -61,7 +61,7 @@ type leadership struct {
 
 	history  *history.Keeper
 	quotas   *quota.Keeper
-	counters duty.Summary[meta.Counters] // for the status
+	counters duty.Summary[meta.Counters] // see totals
 	restarts restarts
 	silent   repair.Silent
 	watchers watchers

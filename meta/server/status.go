@@ -53,14 +53,19 @@ func (snap *overview) read(l *leadership, v meta.View, req *adminpb.StatusReques
 	if root, err := v.GetAttr(dfs.RootIno); err == nil && root.Layout.Valid() {
 		snap.layout = root.Layout
 	}
-	snap.counters, err = l.counters.Get(func() (meta.Counters, int, error) {
-		c, err := v.Counters() // each session has a part of them
-		return c, int(c.Sessions), err
-	})
+	snap.counters, err = l.totals(v)
 	if err == nil && !req.GetWithoutSessions() {
 		snap.sessions, err = v.Sessions()
 	}
 	return err
+}
+
+// totals returns the counters for monitors. Each session has a part of them, so they may be out of date.
+func (l *leadership) totals(v meta.View) (meta.Counters, error) {
+	return l.counters.Get(func() (meta.Counters, int, error) {
+		c, err := v.Counters()
+		return c, int(c.Sessions), err
+	})
 }
 
 // Status reports how the cluster is.
