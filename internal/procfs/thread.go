@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -28,7 +29,32 @@ func Read(thread uint32, name string) ([]byte, error) {
 	if thread == 0 || !IsOurs() {
 		return nil, ErrUnseen
 	}
-	return os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/%s", thread, name))
+	path := fmt.Sprintf("/proc/%d/task/%[1]d/%s", thread, name)
+	text, err := readFile(path)
+	for err == unix.EINTR {
+		text, err = readFile(path)
+	}
+	if err != nil {
+		return nil, &os.PathError{Op: "read", Path: path, Err: err}
+	}
+	return text, nil
+}
+
+// readFile is os.ReadFile with four system calls in place of ten, because some mounts need it for each write.
+func readFile(path string) (text []byte, err error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	for {
+		text = slices.Grow(text, 256)
+		n, err := unix.Read(fd, text[len(text):cap(text)])
+		if n <= 0 {
+			return text, err
+		}
+		text = text[:len(text)+n]
+	}
 }
 
 // WriteCalls returns how many system calls that write a thread has finished. AIO and io_uring do not count.
