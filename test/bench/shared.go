@@ -36,6 +36,8 @@ func sharedGroups() []group {
 		{name: "one-file-paced", start: prepare(touch("file")), steps: []step{
 			{name: "one-file-compute", unit: "MB", doing: onAll(computeRecords), check: onAll(readRecords)},
 		}},
+		{name: "own-records", extra: true, steps: []step{{name: "own-records-write", unit: "MB", doing: onAll(recordsApart(0))}}},
+		{name: "own-records-paced", extra: true, steps: []step{{name: "own-records-compute", unit: "MB", doing: onAll(recordsApart(computing))}}},
 		{name: "other-records", start: prepare(touch("file"), onAll(writeRecords)), steps: []step{{name: "one-file-read", unit: "MB", doing: onAll(readRecords)}}},
 		{name: "own-file", steps: []step{{name: "own-file-write", unit: "MB", doing: onAll(writeOwn), check: onAll(readOwn)}}},
 		{name: "own-folder", steps: []step{{name: "own-folder-create", unit: "file", doing: onAll(makeFiles(true)), check: onAll(readFiles(true))}}},
@@ -189,7 +191,18 @@ func writeOwn(ctx context.Context, p peer) (float64, error)     { return p.own(p
 func readOwn(ctx context.Context, p peer) (float64, error)      { return p.own(p.other()).read(ctx) }
 
 func computeRecords(ctx context.Context, p peer) (float64, error) {
-	return p.records(p.id).compute(ctx, 300*time.Microsecond)
+	return p.records(p.id).compute(ctx, computing)
+}
+
+const computing = 300 * time.Microsecond
+
+// recordsApart makes the same calls to a file of each peer's own. No way to share a file can be faster.
+func recordsApart(each time.Duration) program {
+	return func(ctx context.Context, p peer) (float64, error) {
+		s := p.records(p.id)
+		s.path = p.path("%d", p.id)
+		return s.compute(ctx, each)
+	}
 }
 
 // small returns the path of a peer's file: in a folder of that peer, or with those of all.
