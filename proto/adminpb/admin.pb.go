@@ -3148,8 +3148,9 @@ type TreeJobReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // missing after a refusal or a dry run
 	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`
-	Refusal       string                 `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"` // with errno: what to do, for people
-	Ino           uint64                 `protobuf:"varint,4,opt,name=ino,proto3" json:"ino,omitempty"`        // of a dry run: the inode to remove or to clone
+	Refusal       string                 `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`        // with errno: what to do, for people
+	Ino           uint64                 `protobuf:"varint,4,opt,name=ino,proto3" json:"ino,omitempty"`               // of a dry run: the inode to remove or to clone
+	Incomplete    bool                   `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // the job clones a round of a mirror that is Snapshot.unflushed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3210,6 +3211,13 @@ func (x *TreeJobReply) GetIno() uint64 {
 		return x.Ino
 	}
 	return 0
+}
+
+func (x *TreeJobReply) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 type OwnJobsRequest struct {
@@ -5141,7 +5149,7 @@ type Snapshot struct {
 	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`                            // the folder that it has; 0: the whole file system
 	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                             // of that folder then
 	Held          bool                   `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
-	Unflushed     bool                   `protobuf:"varint,9,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                   // it may lack the last changes of a mount that did not write back in time
+	Unflushed     bool                   `protobuf:"varint,9,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                   // it may lack the last changes of a mount that did not write back in time. A mirror's may also have half a restore or import
 	HalfRound     bool                   `protobuf:"varint,10,opt,name=half_round,json=halfRound,proto3" json:"half_round,omitempty"` // the path that was asked for lies in a mirror, and this is none of its whole rounds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8576,12 +8584,15 @@ const file_admin_proto_rawDesc = "" +
 	"\x04NONE\x10\x00\x12\t\n" +
 	"\x05CLONE\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x02\"u\n" +
+	"\x06REMOVE\x10\x02\"\x95\x01\n" +
 	"\fTreeJobReply\x12#\n" +
 	"\x03job\x18\x01 \x01(\v2\x11.dfs.admin.v1.JobR\x03job\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x18\n" +
 	"\arefusal\x18\x03 \x01(\tR\arefusal\x12\x10\n" +
-	"\x03ino\x18\x04 \x01(\x04R\x03ino\" \n" +
+	"\x03ino\x18\x04 \x01(\x04R\x03ino\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\bR\n" +
+	"incomplete\" \n" +
 	"\x0eOwnJobsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"b\n" +
 	"\fUsageRequest\x12\x14\n" +

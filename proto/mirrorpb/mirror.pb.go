@@ -453,7 +453,7 @@ type DeltaRequest struct {
 	FromExclude   *Patterns              `protobuf:"bytes,10,opt,name=from_exclude,json=fromExclude,proto3" json:"from_exclude,omitempty"` // with content: what the copy of "from" lacks, if that is not exclude. The walk then sees each name
 	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
-	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore
+	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore or an import
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1194,7 +1194,7 @@ type Snapshot struct {
 	Final         bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`                                // the folder was demoted by then
 	BehindNanos   int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"` // the folder is in a mirror, which had this age
 	Late          bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                  // and was late
-	Restoring     bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                        // it has half the result of a restore from a backup
+	Restoring     bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                        // it has half the result of a restore from a backup, or of an import
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1798,6 +1798,7 @@ type State struct {
 	Undone        *Pair                  `protobuf:"bytes,35,opt,name=undone,proto3" json:"undone,omitempty"`                                        // the last round before a promotion went back. It only shows which inodes are the same
 	Patterns      [][]byte               `protobuf:"bytes,36,rep,name=patterns,proto3" json:"patterns,omitempty"`                                    // those of excluded, if they are short
 	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
+	OpenFor       []byte                 `protobuf:"bytes,37,opt,name=open_for,json=openFor,proto3" json:"open_for,omitempty"`                       // hash of the gates_above for which may_open holds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2075,6 +2076,13 @@ func (x *State) GetMayOpen() bool {
 		return x.MayOpen
 	}
 	return false
+}
+
+func (x *State) GetOpenFor() []byte {
+	if x != nil {
+		return x.OpenFor
+	}
+	return nil
 }
 
 // Pair is two snapshots with the same tree.
@@ -2698,7 +2706,7 @@ type HoldReply struct {
 	ClosedAbove   bool                   `protobuf:"varint,9,opt,name=closed_above,json=closedAbove,proto3" json:"closed_above,omitempty"`     // a folder above it does
 	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`                               // only root can enter the folder
 	PrivateAbove  bool                   `protobuf:"varint,12,opt,name=private_above,json=privateAbove,proto3" json:"private_above,omitempty"` // a folder above it admits only root
-	GatesAbove    string                 `protobuf:"bytes,15,opt,name=gates_above,json=gatesAbove,proto3" json:"gates_above,omitempty"`        // for a backup with closed_above: access.FormatGates of those folders, unless that is long
+	GatesAbove    string                 `protobuf:"bytes,15,opt,name=gates_above,json=gatesAbove,proto3" json:"gates_above,omitempty"`        // for a backup with closed_above: access.FormatGates of those folders, unless that is long. For a mirror: a hash of the closed ones
 	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"`                            // the newest one
 	DemotedAt     uint64                 `protobuf:"varint,7,opt,name=demoted_at,json=demotedAt,proto3" json:"demoted_at,omitempty"`           // from this snapshot on, the folder is read-only; 0: it is not
 	Rewound       bool                   `protobuf:"varint,16,opt,name=rewound,proto3" json:"rewound,omitempty"`                               // it has never had the first snapshot of keep, as after a return to an image of its disks
@@ -4050,7 +4058,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xf2\t\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\x8d\n" +
+	"\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
 	"\x04base\x18\x02 \x01(\v2\x17.dfs.mirror.v1.SnapshotR\x04base\x12\x1a\n" +
@@ -4092,7 +4101,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\tversioned\x18\" \x01(\bR\tversioned\x12+\n" +
 	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x1a\n" +
 	"\bpatterns\x18$ \x03(\fR\bpatterns\x12\x19\n" +
-	"\bmay_open\x18\x1e \x01(\bR\amayOpen\"j\n" +
+	"\bmay_open\x18\x1e \x01(\bR\amayOpen\x12\x19\n" +
+	"\bopen_for\x18% \x01(\fR\aopenFor\"j\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
