@@ -56,3 +56,6 @@ func stagedName(folder dfs.Ino, hash string) string {
 // RestoringXattr marks the target of an unfinished restore with the id of the backup. It goes when the folder gets the
 // attributes of its record, which is the last step.
 const RestoringXattr = dfs.XattrTrusted + "dfs.restoring"
+
+// ImportMark begins the value of that attribute for an unfinished import. A checksum of the source follows.
+const ImportMark = "import "

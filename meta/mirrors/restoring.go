@@ -16,7 +16,7 @@ import (
 )
 
 // A round beside an unfinished 'dfs backup restore' copies half its result. The target's attribute says whether the restore has
-// ended, and an entry leads to that target from any copy above or below it.
+// ended, and an entry leads to that target from any copy above or below it. 'dfs import' counts as a restore here.
 
 // noteRestore follows the attribute.
 func (l *Leader) noteRestore(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {

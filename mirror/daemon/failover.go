@@ -95,12 +95,14 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	}
 	noteFirst := func(text string) { s.Note = strings.TrimSuffix(text+"; "+s.Note, "; ") }
 	if unflushed {
-		noteFirst("a mount of the source had not written back, or a restore there was not finished, so files may be short or missing: earlier snapshots have them")
+		noteFirst("a mount of the source had not written back, or a restore or import there was not finished, so files may be short or missing: earlier snapshots have them")
 	}
 	if purged != "" {
 		noteFirst(fmt.Sprintf("purged files have not come back, such as %.200q", purged))
 	}
-	if id, err := w.fs.GetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), workfolder.RestoringXattr); err == nil {
+	if id, err := w.fs.GetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), workfolder.RestoringXattr); bytes.HasPrefix(id, []byte(workfolder.ImportMark)) {
+		noteFirst("its source had only a part of an import: repeat that here, with --delete for its temporary files")
+	} else if err == nil {
 		noteFirst(fmt.Sprintf("its source had only a part of the backup %.8q: repeat that restore here", id))
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {

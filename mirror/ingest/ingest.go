@@ -185,8 +185,8 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Staging:   &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:      func(path string, err error) error { j.lose(path, err); return nil },
 	})
-	if err == nil && j.unsure.Load() {
-		j.markUnfinished(ctx)
+	if err == nil && j.unsure.Load() && j.backup != "" { // an import from a source in use always skips some files
+		err = j.markUnfinished(ctx)
 	}
 	if err == nil {
 		err = j.checkAside(ctx)
@@ -249,7 +249,9 @@ func (j *job) source(from origin) tree.Source {
 				if err := sink(ctx, &held.Record); err != nil {
 					return err
 				}
-				j.markUnfinished(ctx)
+				if err := j.markUnfinished(ctx); err != nil {
+					return err
+				}
 				j.noteCopy(held, &j.top)
 				held = nil
 			}

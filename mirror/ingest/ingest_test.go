@@ -69,7 +69,7 @@ func TestJobs(t *testing.T) {
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
 		"givesAnotherGroupNoRights": givesAnotherGroupNoRights, "seesStoresBelowAnOverlay": seesStoresBelowAnOverlay,
 		"sparesTheHistoryOfAnEmptiedFolder": sparesTheHistoryOfAnEmptiedFolder, "knowsWhereItsOriginalsAre": knowsWhereItsOriginalsAre, "takesNoHalfRestoreForWhole": takesNoHalfRestoreForWhole, "sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
-		"opensNoLeftover": opensNoLeftover, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
+		"opensNoLeftover": opensNoLeftover, "needsItsMark": needsItsMark, "marksItsTarget": marksItsTarget, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -238,8 +238,10 @@ func goesOnWithinAFile(r *rig) {
 	r.is(errors.Is(r.try(), store.ErrUnreachable), true)
 	part := r.stat("d/" + r.names("d")[0])
 	r.is([]any{workfolder.IsStaged(r.stat("d").Ino, r.names("d")[0]), part.Size}, []any{true, 4 << 20})
+	r.is(r.marked(""), true)
 	s.cuts.Store(bodyTries - 1)
 	r.run()
+	r.is(r.marked(""), false)
 	r.is([]any{r.names("d"), r.stat("d/f").Ino == part.Ino, r.read("d/f") == s.objects["d/f"]}, "[[f] true true]")
 	r.is([]uint32{r.stat("d").Mode & 0o7777, r.stat("d/f").Mode & 0o7777}, []int{0o700, 0o600}) // a bucket does not say who may read
 }

@@ -162,7 +162,7 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.refuseHalfResult(ctx); err != nil {
 		return err
 	}
-	if err := b.checkWhole(all); err != nil {
+	if err := b.checkWhole(ctx, all); err != nil {
 		return err
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
@@ -331,7 +331,9 @@ func (b *backup) feed(ctx context.Context, take func(*entry) error) error {
 		if e.in == nil && b.inPlace && !b.Settings {
 			e.Policy = 0 // the top then keeps its own
 		}
-		if e.partOf != "" && e.in != nil && e.Kind == tree.Enter {
+		if byImport(e.partOf) && e.in != nil {
+			b.skip(e.path(), errors.New("any files that this folder lacked, because an import into it was not finished then"))
+		} else if e.partOf != "" && e.in != nil && e.Kind == tree.Enter {
 			b.skip(e.path(), fmt.Errorf("any files that this folder lacked, because its restore from the backup %.8s was not finished then", cli.Printable(e.partOf)))
 		}
 		if e.Kind == tree.Put {

@@ -161,14 +161,15 @@ func (j *job) findOld(ctx context.Context, e *entry) (err error) {
 	return j.keepMark(ctx, e)
 }
 
-// keepXattrs gives an entry those of an inode of the target, except the ones that describe its old bytes.
+// keepXattrs gives an entry those of an inode of the target, except the ones that describe its old bytes, and the mark of this job.
 func (j *job) keepXattrs(ctx context.Context, e *entry, old dfs.Ino) error {
 	names, err := j.fs.ListXattr(ctx, root, old)
 	for _, name := range names {
 		if err == nil && name != dfs.XattrCapability && (e.in == nil || !strings.HasPrefix(name, object.XattrPrefix)) {
 			x := tree.Xattr{Name: name}
-			x.Value, err = j.fs.GetXattr(ctx, root, old, name)
-			e.Xattrs = append(e.Xattrs, x)
+			if x.Value, err = j.fs.GetXattr(ctx, root, old, name); !isRestoring(x) || !j.finishes(e, string(x.Value)) {
+				e.Xattrs = append(e.Xattrs, x)
+			}
 		}
 	}
 	return err

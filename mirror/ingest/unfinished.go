@@ -1,9 +1,12 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/internal/workfolder"
 	"dfs/mirror/restic"
@@ -21,43 +25,73 @@ import (
 
 // Backups go on during a restore, so the newest one may have half its result. A repeated command would take that, find
 // nothing to do, and succeed. So the target names the backup until it has all of it, and a backup of the target does too.
+// An import marks its target in the same way, while that may have temporary names and modes.
 
-var errRestoring = errors.New("any files that this folder lacks, because its restore from a backup is not finished")
+var errRestoring = errors.New("any files that this folder lacks, because a restore or import into it is not finished")
 
 func isRestoring(x tree.Xattr) bool { return x.Name == workfolder.RestoringXattr }
 
-// markUnfinished does without the mark if the target refuses it, as one that chattr protects.
-func (j *job) markUnfinished(ctx context.Context) {
-	if j.backup == "" || j.DryRun {
-		return
+// markOf returns the mark that the job gives to a folder of its source, if that is the top.
+func (j *job) markOf(dir string) string {
+	if j.backup != "" {
+		return j.backup + j.omits
 	}
-	_, err := j.fs.GetXattr(ctx, root, j.top.Ino, workfolder.RestoringXattr)
-	if err != nil || j.omits == "" {
-		err = j.fs.SetXattr(ctx, root, j.top.Ino, workfolder.RestoringXattr, []byte(j.backup+j.omits), 0)
-	}
-	if err == nil {
-		_, err = j.leaderSays(ctx, j.top.Ino, &mirrorpb.DeltaRequest{Restoring: true})
-	}
-	if err != nil {
-		j.note("if you repeat this restore, add --id %.8s: a newer backup may have only a part of it", j.backup)
-	}
+	return fmt.Sprintf("%s%08x", workfolder.ImportMark, crc32.ChecksumIEEE([]byte(path.Join(string(j.Source), dir))))
 }
 
-// keepMark leaves a folder the mark of another job, unless this is a restore of all its files.
+func byImport(mark string) bool { return strings.HasPrefix(mark, workfolder.ImportMark) }
+
+// markUnfinished marks the target, and tells the leader. Only a restore of all files replaces the mark of another job.
+func (j *job) markUnfinished(ctx context.Context) error {
+	if j.DryRun {
+		return nil
+	}
+	_, err := j.fs.GetXattr(ctx, root, j.top.Ino, workfolder.RestoringXattr)
+	if errors.Is(err, dfs.ENODATA) || j.backup != "" && j.omits == "" {
+		err = j.setMark(ctx)
+	}
+	if err == nil {
+		if _, err = j.fs.Ask(ctx, root, j.top.Ino, questionOf(&mirrorpb.DeltaRequest{Restoring: true})); err == nil || errors.Is(err, dfs.EOPNOTSUPP) { // older masters have no backups
+			return nil
+		}
+	}
+	return fmt.Errorf("cannot give the target the attribute %s, by which its backups know that it is not finished: %w", workfolder.RestoringXattr, err)
+}
+
+// setMark also works when the top has got its flags of chattr already.
+func (j *job) setMark(ctx context.Context) (err error) {
+	top, err := j.fs.GetAttr(ctx, j.top.Ino)
+	if flags := top.Flags & access.Protections; flags != 0 {
+		defer func() { err = cmp.Or(err, j.fs.Chattr(context.WithoutCancel(ctx), root, top.Ino, flags)) }()
+		err = j.fs.Chattr(ctx, root, top.Ino, 0)
+	}
+	if err != nil {
+		return err
+	}
+	return j.fs.SetXattr(ctx, root, top.Ino, workfolder.RestoringXattr, []byte(j.markOf(".")), 0)
+}
+
+// finishes reports whether the job does all that the one with a mark has left undone in a folder.
+func (j *job) finishes(e *entry, mark string) bool {
+	return mark == j.markOf(e.path()) || j.Delete && byImport(mark) || j.backup != "" && (len(j.Exclude) == 0 || e.in == nil && j.omits == "")
+}
+
+// keepMark leaves a folder the mark of a job that this one does not finish.
 func (j *job) keepMark(ctx context.Context, e *entry) error {
-	if e.Kind != tree.Enter || !e.old.IsDir() || e.old.XattrBytes == 0 || j.backup != "" && (len(j.Exclude) == 0 || e.in == nil && j.omits == "") {
+	if e.Kind != tree.Enter || !e.old.IsDir() || e.old.XattrBytes == 0 || j.finishes(e, "") {
 		return nil
 	}
 	mark, err := j.fs.GetXattr(ctx, root, e.old.Ino, workfolder.RestoringXattr)
 	if err != nil && !errors.Is(err, dfs.ENODATA) {
 		return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
-	} else if err == nil && string(mark) != j.backup+j.omits && !slices.ContainsFunc(e.Xattrs, isRestoring) {
+	} else if err == nil && !j.finishes(e, string(mark)) && !slices.ContainsFunc(e.Xattrs, isRestoring) {
+		j.note("another restore or import into %q is not finished: repeat that, or remove the attribute %s there", e.path(), workfolder.RestoringXattr)
 		e.Xattrs = append(slices.Clip(e.Xattrs), tree.Xattr{Name: workfolder.RestoringXattr, Value: mark})
 	}
 	return nil
 }
 
-// markAbove reports whether a local folder lies within the target of an unfinished restore.
+// markAbove reports whether a local folder lies within the target of an unfinished job.
 func markAbove(dir string) bool {
 	for dir, err := filepath.EvalSymlinks(dir); err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := unix.Getxattr(filepath.Dir(dir), workfolder.RestoringXattr, nil); err == nil {
@@ -89,13 +123,13 @@ func (b *backup) markAround(ctx context.Context) (mark string) {
 func (b *backup) refuseHalfResult(ctx context.Context) error {
 	earlier := b.markAround(ctx)
 	if len(b.missing) == 0 {
-		if mark, err := b.fs.GetXattr(ctx, root, b.top.Ino, workfolder.RestoringXattr); err == nil && !strings.HasPrefix(string(mark), b.snapshot.ID.String()) {
+		if mark, err := b.fs.GetXattr(ctx, root, b.top.Ino, workfolder.RestoringXattr); err == nil && !byImport(string(mark)) && !strings.HasPrefix(string(mark), b.snapshot.ID.String()) {
 			earlier = string(mark)
 		} else if err != nil && !errors.Is(err, dfs.ENODATA) {
 			return err
 		}
 	}
-	if b.ID != "" || earlier == "" || earlier == b.snapshot.ID.String() {
+	if b.ID != "" || earlier == "" || byImport(earlier) || earlier == b.snapshot.ID.String() {
 		return nil
 	}
 	return cli.Refusedf("a restore of the backup %.8s into this folder was not finished, and later backups may have only a part of its files. Nothing was changed: go on with --id %.8[1]s, or take the other one with --id %.8s",
@@ -103,7 +137,10 @@ func (b *backup) refuseHalfResult(ctx context.Context) error {
 }
 
 // checkWhole wants an id for a backup that is known to lack something. An older one may be the better choice.
-func (b *backup) checkWhole(all []restic.Snapshot) error {
+func (b *backup) checkWhole(ctx context.Context, all []restic.Snapshot) error {
+	if byImport(b.markAround(ctx)) { // the leader knows nothing of a mark that a mirror or a clone has copied
+		b.snapshot.Tags = append(slices.Clip(b.snapshot.Tags), restic.RestoringTag)
+	}
 	lack := b.snapshot.Lacks()
 	if lack == "" {
 		return nil
@@ -112,7 +149,7 @@ func (b *backup) checkWhole(all []restic.Snapshot) error {
 		return nil
 	}
 	other := ""
-	if whole, err := b.choose(slices.DeleteFunc(all, func(s restic.Snapshot) bool { return s.Lacks() != "" })); err == nil {
+	if whole, err := b.choose(slices.DeleteFunc(all, func(s restic.Snapshot) bool { return s.Lacks() != "" || s.ID == b.snapshot.ID })); err == nil {
 		other = fmt.Sprintf(", or take the last whole one with --id %.8s (%s)", whole.ID, whole.Time.Local().Format(time.DateTime))
 	}
 	return cli.Refusedf("this backup lacks %s. Nothing was changed: go on with --id %.8s%s", lack, b.snapshot.ID, other)

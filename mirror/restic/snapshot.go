@@ -34,13 +34,13 @@ const PrivateTag = "dfs-private"
 // UnflushedTag marks a backup that may lack the last changes of a mount. A file that was being rewritten may be empty in it.
 const UnflushedTag = "dfs-unflushed"
 
-// RestoringTag marks a backup that has half the result of a restore.
+// RestoringTag marks a backup that has half the result of a restore or an import.
 const RestoringTag = "dfs-restoring"
 
 // Lacks says what these two tags mean for a backup; empty if it has neither.
 func (s *Snapshot) Lacks() string {
 	if slices.Contains(s.Tags, RestoringTag) {
-		return "what an unfinished restore had yet to bring back"
+		return "what an unfinished restore or import had yet to copy"
 	} else if slices.Contains(s.Tags, UnflushedTag) {
 		return "the last changes of a mount that did not write back in time, so files that it was rewriting may be short or empty"
 	}

@@ -55,7 +55,7 @@ func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
 	h.run(0, env+"mv top/d/f top/volume; "+failsWith("dfs backup restore $V/r top", "lost access since")+failsWith("dfs backup restore $V/r beside", "lost access since")+
 		`test ! -e beside -a ! -e top/d/f; mkdir -m 700 check; dfs backup restore $V/r check/top; test -s check/top/d/f
 		chmod 700 top; dfs backup restore $V/r beside -y; test $(stat -c %a beside) = 700; chmod 755 top`)
-	h.run(0, env+"setfattr -n trusted.dfs.restoring -v 1 open/d; "+failsWith("dfs import open again", "restore from a backup is not finished"))
+	h.run(0, env+"setfattr -n trusted.dfs.restoring -v 1 open/d; "+failsWith("dfs import open again", "import into it is not finished"))
 	h.run(0, env+"mv top/raw top/volume/old; mkdir top/raw top/new; dfs backup restore $V/r top --delete -y; test -s top/volume/old/f -a ! -e top/new")
 }
 
@@ -307,4 +307,6 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token`)
 	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; "+failsWith("dfs mirror promote top", "not finished"))
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
+	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+"dfs backup now top/d/s; "+
+		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))
 }
