@@ -324,18 +324,22 @@ func (o *treeOrder) run(wait bool) error {
 		return err
 	}
 	o.view.Job, o.view.State, o.view.Files, o.view.Error = j.Id, j.State, j.Done, j.Error
+	var lacks error
+	if reply.Incomplete {
+		lacks = errors.New("files of the clone may be short or missing: in that round of the mirror, a mount of the source had not written back, or a restore or import there was not finished. 'dfs snapshot list --path' shows the other rounds")
+	}
 	switch {
 	case j.State == meta.JobDone.String() && clone:
 		if strings.HasSuffix(j.Text, meta.WeakerClone) {
 			fmt.Fprintln(o.cmd.ErrOrStderr(), "note:", meta.WeakerClone)
 		}
-		return o.emit(fmt.Sprintf("cloned %s: %s\n", path, command.Count(int(j.Done), "file")))
+		return cmp.Or(o.emit(fmt.Sprintf("cloned %s: %s\n", path, command.Count(int(j.Done), "file"))), lacks)
 	case j.State == meta.JobDone.String():
 		return o.emit(fmt.Sprintf("removed %s: %s\n", path, command.Count(int(j.Done), "name")))
 	case jobEnded(j):
 		return errors.Join(o.emit(""), fmt.Errorf("%s: job %s, %s: %s", o.view.Path, j.Id, j.State, j.Text))
 	case clone:
-		return o.emit(fmt.Sprintf("job %s makes %s: 'dfs jobs list' shows how far it is\n", j.Id, path))
+		return cmp.Or(o.emit(fmt.Sprintf("job %s makes %s: 'dfs jobs list' shows how far it is\n", j.Id, path)), lacks)
 	}
 	return o.emit(fmt.Sprintf("%s is gone, and job %s frees it: 'dfs jobs list' shows how far it is, and whether files come back that it may not remove\n", path, j.Id))
 }

@@ -122,3 +122,18 @@ func (k *Keeper) CheckWholeRound(v meta.View, snapshot uint64, top dfs.Ino) erro
 		return fmt.Errorf("the folder %q in it was a mirror then, and may have half a round: take the folders beside that, or a scheduled snapshot: %w", path.Base(at), dfs.EBUSY)
 	}
 }
+
+// IsIncompleteRound reports whether a snapshot is a round of a mirror that may lack something. Without one it asks for an area of today.
+func (k *Keeper) IsIncompleteRound(ctx context.Context, snapshot uint64, area dfs.Ino) (is bool, _ error) {
+	err := k.group.Read(ctx, func(v meta.View) error {
+		if snapshot != 0 {
+			s, err := v.Snapshot(snapshot)
+			is = s.Unflushed && s.By == meta.MirrorAuthor
+			return meta.FailureOf(err)
+		}
+		list, err := v.AreaSnapshots(area)
+		is = slices.ContainsFunc(list, func(s meta.Snapshot) bool { return s.Unflushed && k.cfg.Copies().IsNewest(s.Number) })
+		return meta.FailureOf(err)
+	})
+	return is, err
+}

@@ -170,7 +170,7 @@ func (l *Leader) report(ctx context.Context, req *mirrorpb.ReportRequest) (*mirr
 func (l *Leader) commit(ctx context.Context, c *mirrorpb.Copy, s *mirrorpb.State, nonce uint64) error {
 	defer l.due.Wake()
 	name := mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos))
-	op := &meta.PutSnapshot{Name: name, By: meta.MirrorAuthor, Nonce: nonce, Area: areaAt(c.Folder), Unflushed: s.Base.GetUnflushed() || s.Base.GetRestoring()}
+	op := &meta.PutSnapshot{Name: name, By: meta.MirrorAuthor, Nonce: nonce, Area: areaAt(c.Folder), Unflushed: s.Base.Incomplete()}
 	for n := 2; ; n++ {
 		made, err := l.cfg.History.CreateForCopy(ctx, op, string(c.Path))
 		if s.Snapshot, s.SnapshotName = made.Number, made.Name; !errors.Is(err, dfs.EEXIST) {

@@ -209,6 +209,13 @@ func (t *Jobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino,
 		if j, err = t.job(ctx, id); err == nil {
 			out.Job = t.describe(j)
 		}
+		if err == nil && op.Kind == meta.JobClone {
+			snapshot := j.Snapshot
+			if !source.InSnapshot() { // the job may have made its own by now
+				snapshot = 0
+			}
+			out.Incomplete, err = t.cfg.History.IsIncompleteRound(ctx, snapshot, j.From)
+		}
 	}
 	if err != nil {
 		return refusedJob(err)

@@ -126,7 +126,7 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	}
 	d, err := w.changes(ctx, r)
 	same := parent != nil && w.formerPatterns() == nil && slices.Contains(parent.Tags, restic.PrivateTag) == r.ClosedAbove && parent.Above() == r.GatesAbove &&
-		(r.to.Unflushed || r.to.Restoring || parent.Lacks() == "") && slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
+		(r.to.Incomplete() || parent.Lacks() == "") && slices.Equal([]rune(parent.Path), bytes.Runes(r.Path)) // JSON keeps only valid runes
 	if r.backup = w.state.Backup; err != nil {
 		return err
 	} else if same && d.Empty() && w.state.Differs == "" && bytes.Equal(w.state.Settings, hash(string(r.Settings))) {

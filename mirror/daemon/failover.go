@@ -45,7 +45,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 	c, to := w.copy, proto.CloneOf(w.state)
 	var dropped []error
 	var purged string
-	unflushed := to.Base.GetUnflushed() || to.Base.GetRestoring()
+	unflushed := to.Base.Incomplete()
 	if c.PromoteTo != 0 && c.PromoteTo != to.Snapshot {
 		all, i, err := w.findSnapshot(ctx, c.PromoteTo)
 		if err != nil {

@@ -320,7 +320,7 @@ func (w *worker) keepHolding(ctx context.Context, r *round) (stop func()) {
 func (w *worker) end(ctx context.Context, r *round) error {
 	s, req := proto.CloneOf(w.state), &mirrorpb.ReportRequest{}
 	if w.isMirror() {
-		if r.changed {
+		if r.changed || s.Base.Incomplete() && !r.to.Incomplete() { // the last snapshot keeps its flag
 			req.Commit = nonce()
 		}
 		if !bytes.Equal(s.Settings, hash(string(r.Settings))) {

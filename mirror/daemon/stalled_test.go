@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/workfolder"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -104,4 +105,25 @@ func TestPromotionNamesARoundThatHasNotWaitedForAMount(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCloneNamesAnIncompleteRound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		clone := func(want bool) {
+			target.now(id)
+			for _, from := range []string{"/top", "/top/.dfs-snapshots/@latest"} {
+				req := &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: nonce(), Source: []byte(from), Name: fmt.Append(nil, nonce())}
+				if got := must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req)); got.Job == nil || got.Incomplete != want {
+					t.Errorf("%s: %v, want %v", from, got, want)
+				}
+			}
+		}
+		source.write("other", 1)
+		check(source.fs.SetXattr(ctx, root, dfs.RootIno, workfolder.RestoringXattr, []byte("1"), 0))
+		must(source.fs.Ask(ctx, root, dfs.RootIno, must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{Restoring: true}))}}))))
+		clone(true)
+		check(source.fs.RemoveXattr(ctx, root, dfs.RootIno, workfolder.RestoringXattr))
+		clone(false) // although that round has nothing to copy
+	})
 }

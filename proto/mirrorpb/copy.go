@@ -38,3 +38,6 @@ func (c *Change) OnlyLeads() bool {
 
 // BeganNanos returns when the last whole round began. Its files are older if the source is a mirror.
 func (s *State) BeganNanos() int64 { return s.FreshNanos + s.Base.GetBehindNanos() }
+
+// Incomplete reports whether files may be short or missing in a snapshot.
+func (s *Snapshot) Incomplete() bool { return s.GetUnflushed() || s.GetRestoring() }

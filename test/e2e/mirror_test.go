@@ -305,7 +305,8 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s; dfs import $V/other top/d --allow-new-readers; dfs backup now top/d/s | grep 'half the result'
 		`+failsWith("dfs backup restore $V/s beside -y", "last whole one")+failsWith("dfs import top/d/s copy", "not finished")+`
 		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token`)
-	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; "+failsWith("dfs mirror promote top", "not finished"))
+	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; dfs snapshot list --path top | grep 'incomplete round'; "+
+		failsWith("dfs clone top/.dfs-snapshots/@latest drill", "not finished")+"test -d drill/d; "+failsWith("dfs mirror promote top", "not finished"))
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
 	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+"dfs backup now top/d/s; "+
 		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))

@@ -39,7 +39,7 @@ type snapshotView struct {
 	Path  string    `json:"path,omitempty"`       // of its folder then; missing: it has the whole file system
 	Exact []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
 
-	Unflushed bool `json:"unflushed,omitempty"` // it may lack the last changes of a mount
+	Unflushed bool `json:"unflushed,omitempty"` // it may lack the last changes of a mount; a mirror's may also have half a restore or import
 }
 
 func newSnapshot(g *verbs) *cobra.Command {
@@ -230,7 +230,9 @@ also those of a folder that is gone.`,
 				if x.Held = s.Held; s.Held {
 					row[2] += ", held"
 				}
-				if x.Unflushed = s.Unflushed; s.Unflushed {
+				if x.Unflushed = s.Unflushed; s.Unflushed && s.By == meta.MirrorAuthor {
+					row[2] += ", incomplete round"
+				} else if s.Unflushed {
 					row[2] += ", may lack a mount's last changes"
 				}
 				if folders || target != nil {
