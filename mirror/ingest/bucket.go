@@ -1,16 +1,19 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"net/http"
 	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
 
 	"dfs/internal/text"
 	"dfs/mirror/folder"
@@ -25,6 +28,7 @@ type bucket struct {
 	client       *minio.Client
 	name, prefix string
 	noACLs       atomic.Bool // the server has none, or does not show them
+	gateway      bool        // the server is a dfs
 
 	listed  uint64      // the sum of sumOf over the walk
 	changed func() bool // since then; nil until the walk is over
@@ -38,14 +42,17 @@ func openBucket(ctx context.Context, j *job) (_ origin, err error) {
 	if b.client, err = store.NewClient(j.location()); err != nil {
 		return nil, err
 	}
-	empty := true
-	if err = b.list(ctx, minio.ListObjectsOptions{MaxKeys: 1}, func(*minio.ObjectInfo) bool { empty = false; return false }); err != nil {
+	empty, header := true, http.Header{}
+	if err = b.list(store.WithHeader(ctx, &header), minio.ListObjectsOptions{MaxKeys: 1}, func(*minio.ObjectInfo) bool { empty = false; return false }); err != nil {
 		return nil, err
 	}
 	if empty && b.prefix != "" && !j.Delete {
 		return nil, fmt.Errorf("no key in the bucket %s begins with %q", b.name, b.prefix)
 	}
 	j.note("additional checksums and the settings of the bucket are not imported")
+	if b.gateway = header.Get("Server") == "dfs"; b.gateway {
+		j.note("the source is a dfs, whose symlinks, special files and names that cannot be keys are no objects: only an import from its mount copies them")
+	}
 	return b, nil
 }
 
@@ -106,12 +113,45 @@ func (b *bucket) count(ctx context.Context, add func(int64)) error {
 }
 
 func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
+	if b.gateway {
+		if err := b.nameClosed(ctx); err != nil {
+			return err
+		}
+	}
 	err := b.readAhead(ctx, 4*folder.BlockBytes, b.walk, take)
 	if err == nil {
 		b.nameOldVersions(ctx)
 		b.changed = sync.OnceValue(func() bool { return b.listsOthers(ctx) })
 	}
 	return err
+}
+
+const listingsAtOnce = 16
+
+// nameClosed finds the folders that a gateway omits from a listing of all keys, because the key may not read them.
+// A listing with a delimiter shows such a folder, and its own is refused.
+func (b *bucket) nameClosed(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(listingsAtOnce)
+	var visit func(prefix string) error
+	visit = func(prefix string) error {
+		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+			switch err := b.location().Explain(o.Err); {
+			case isFatal(err):
+				return err
+			case err != nil:
+				b.skip(cmp.Or(strings.TrimSuffix(prefix[len(b.prefix):], "/"), "."), fmt.Errorf("cannot list this folder: %w", err))
+			case !object.IsFolder(o.Key) || len(o.Key) <= len(prefix) || b.excludesKey(o.Key):
+			case !group.TryGo(func() error { return visit(o.Key) }):
+				if err := visit(o.Key); err != nil {
+					return err
+				}
+			}
+		}
+		return ctx.Err()
+	}
+	group.Go(func() error { return visit(b.prefix) })
+	return group.Wait()
 }
 
 func (b *bucket) nameOldVersions(ctx context.Context) {

@@ -22,6 +22,7 @@ import (
 type server struct {
 	objects map[string]string
 	cuts    atomic.Int32 // so many answers with a second piece break off
+	closed  string       // a folder that it hides as a gateway does
 }
 
 func (r *rig) serve(objects map[string]string) *server {
@@ -37,7 +38,17 @@ func (s *server) etag(key string) string { return fmt.Sprintf(`"%x"`, md5.Sum([]
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, query := strings.TrimPrefix(r.URL.Path, "/box/in/"), r.URL.Query()
 	data, etag := s.objects[key], s.etag(key)
-	switch {
+	if s.closed != "" {
+		w.Header().Set("Server", "dfs")
+	}
+	switch prefix := query.Get("prefix"); {
+	case s.closed != "" && prefix == s.closed:
+		w.WriteHeader(http.StatusForbidden)
+		return
+	case query.Get("delimiter") != "":
+		next, _ := object.Cut(s.closed[len(prefix):])
+		fmt.Fprintf(w, "<ListBucketResult><CommonPrefixes><Prefix>%s</Prefix></CommonPrefixes></ListBucketResult>", prefix+next)
+		return
 	case query.Has("versioning"):
 		fmt.Fprint(w, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
 		return
@@ -127,4 +138,14 @@ func survivesABadServer(r *rig) {
 		r.is(r.try() != nil, true)
 		r.is(r.names(""), "[locked old public slash]")
 	}
+}
+
+func namesAClosedFolder(r *rig) {
+	r.serve(map[string]string{"a/b/f": "x", "g": "x"})
+	r.run()
+	r.serve(map[string]string{"g": "x"}).closed, r.spec.Delete = "in/a/b/", true
+	r.run("a/b")
+	r.spec.Exclude = [][]byte{[]byte("/a/b")}
+	r.run()
+	r.is(r.read("a/b/f"), "x")
 }

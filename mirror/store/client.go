@@ -93,8 +93,13 @@ func newClient(l Location, stall time.Duration, attempts int) (*minio.Client, er
 	})
 }
 
-// folderKey has a *dfs.Ino in a context, for the answer's object.FolderHeader. The client returns no headers of a listing.
-type folderKey struct{}
+// headerKey has an *http.Header in a context, for that of the answer. The client returns no headers of a listing.
+type headerKey struct{}
+
+// WithHeader returns a context whose requests store the header of their answer.
+func WithHeader(ctx context.Context, header *http.Header) context.Context {
+	return context.WithValue(ctx, headerKey{}, header)
+}
 
 // FolderIn returns the folder of the bucket, if a gateway of a certain cluster serves it; else 0.
 func (l Location) FolderIn(ctx context.Context, cluster dfs.ClusterID) (folder dfs.Ino, _ error) {
@@ -105,10 +110,12 @@ func (l Location) FolderIn(ctx context.Context, cluster dfs.ClusterID) (folder d
 	}
 	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true, MaxKeys: 1}
 	options.Set(object.ClusterHeader, fmt.Sprint(uint64(cluster)))
-	for first := range c.ListObjectsIter(context.WithValue(ctx, folderKey{}, &folder), bucket, options) {
+	var header http.Header
+	for first := range c.ListObjectsIter(WithHeader(ctx, &header), bucket, options) {
 		err = l.Explain(first.Err)
 		break
 	}
+	_, _ = fmt.Sscan(header.Get(object.FolderHeader), &folder) // other servers send none
 	return folder, cmp.Or(err, ctx.Err())
 }
 
@@ -124,8 +131,8 @@ func (t onlyS3) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if folder, wanted := req.Context().Value(folderKey{}).(*dfs.Ino); wanted {
-		_, _ = fmt.Sscan(answer.Header.Get(object.FolderHeader), folder) // other servers send none
+	if header, wanted := req.Context().Value(headerKey{}).(*http.Header); wanted {
+		*header = answer.Header
 	}
 	for name, values := range answer.Header {
 		if strings.HasPrefix(name, "X-Amz-Meta-") {
