@@ -56,7 +56,9 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := j.run(ctx, b); err != nil {
 		return Restored{}, err
 	}
-	b.noteLessSafe(ctx)
+	if b.noteLessSafe(ctx); j.omits != "" && !j.DryRun {
+		j.note("to fetch what you have excluded, restore with --id %.8s: later backups of the target have only what is in it", j.backup)
+	}
 	whole := path.Clean("/"+string(j.Only)) == "/"
 	if whole {
 		b.settings = settings.WithoutExcluded(ctx, fs, j.top.Ino, b.settings, j.Exclude)

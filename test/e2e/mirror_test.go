@@ -302,7 +302,7 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
 	a.run(0, env+`echo secret >$V/pw; mkdir -p top/d/s $V/other; head -c 3M /dev/urandom >top/d/s/f; dfs quota set top 1G
 		dfs backup add top/d $V/d; dfs backup add top/d/s $V/s; rm top/d/s/f; dfs quota set top 1M; `+failsWith("dfs backup restore $V/d top/d -y", "quota")+`
-		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s; dfs import $V/other top/d --allow-new-readers; dfs backup now top/d/s | grep 'half the result'
+		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s 2>$V/said; grep 'restore with --id' $V/said; dfs import $V/other top/d --allow-new-readers; dfs backup now top/d/s | grep 'half the result'
 		`+failsWith("dfs backup restore $V/s beside -y", "last whole one")+failsWith("dfs import top/d/s copy", "not finished")+`
 		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token`)
 	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; dfs snapshot list --path top | grep 'incomplete round'; "+
