@@ -107,6 +107,16 @@ func (l *Leader) IsWork(session dfs.SessionID, op *meta.Create) bool {
 		slices.ContainsFunc(slices.Collect(maps.Values(l.fences.Load().byArea)), func(f fence) bool { return f.worker == session })
 }
 
+// Promotes reports whether a session works on a promotion. No quota stops that: it only brings back what the mirror has had.
+func (l *Leader) Promotes(session dfs.SessionID) bool {
+	for _, c := range l.all() {
+		if session != 0 && dfs.SessionID(c.Worker) == session && c.Promoting() {
+			return true
+		}
+	}
+	return false
+}
+
 // A Pass keeps fences from closing.
 type Pass struct{ fences *fences }
 

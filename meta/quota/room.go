@@ -102,8 +102,8 @@ func (k *Keeper) orphansWait() bool {
 	return err == nil && len(some) > 0
 }
 
-// Grant lets a session add bytes or files to an account.
-func (k *Keeper) Grant(ctx context.Context, req *metapb.GrantRequest) (*metapb.GrantReply, error) {
+// Grant lets a session add bytes or files to an account. An exempt one gets any amount.
+func (k *Keeper) Grant(ctx context.Context, req *metapb.GrantRequest, exempt bool) (*metapb.GrantReply, error) {
 	account := rpc.AccountFromProto(req.Account)
 	if within := rpc.Identity(ctx).Area; within != 0 {
 		if err := area.Confine(k.group, within, []dfs.Ino{max(account.Area, dfs.RootIno)}); err != nil {
@@ -112,14 +112,14 @@ func (k *Keeper) Grant(ctx context.Context, req *metapb.GrantRequest) (*metapb.G
 	}
 	want := dfs.Use{Bytes: min(max(req.Bytes, 0), 1<<40), Files: min(max(req.Files, 0), grantFiles)}
 	for {
-		out, err := k.giveGrant(ctx, lease.GrantRequest{Session: dfs.SessionID(req.Session), Account: account, Limits: k.term.Leases.LimitCount()}, want)
+		out, err := k.giveGrant(ctx, lease.GrantRequest{Session: dfs.SessionID(req.Session), Account: account, Limits: k.term.Leases.LimitCount()}, want, exempt)
 		if !errors.Is(err, lease.ErrNewLimit) {
 			return out, err
 		}
 	}
 }
 
-func (k *Keeper) giveGrant(ctx context.Context, req lease.GrantRequest, want dfs.Use) (*metapb.GrantReply, error) {
+func (k *Keeper) giveGrant(ctx context.Context, req lease.GrantRequest, want dfs.Use, exempt bool) (*metapb.GrantReply, error) {
 	need, out := map[meta.QuotaID]dfs.Use{}, &metapb.GrantReply{NoOwnerQuota: true}
 	err := k.group.Read(ctx, func(v meta.View) (err error) {
 		if req.IDs, err = v.QuotaIDs(req.Account); err != nil {
@@ -134,7 +134,7 @@ func (k *Keeper) giveGrant(ctx context.Context, req lease.GrantRequest, want dfs
 	if err != nil {
 		return nil, err
 	}
-	if len(need) == 0 {
+	if len(need) == 0 || exempt {
 		out.Bytes, out.Files = meta.Unlimited, meta.Unlimited
 		out.Number, err = k.term.Leases.AddGrant(req, nil, dfs.Use{})
 		return out, err

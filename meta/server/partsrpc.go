@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"dfs"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -28,7 +29,9 @@ func (s *Server) leader(context.Context) (*leadership, error) {
 
 // Grant lets a session add bytes or files to an account.
 func (s *Server) Grant(ctx context.Context, req *metapb.GrantRequest) (*metapb.GrantReply, error) {
-	return ask(ctx, s.serving, func(l *leadership) (*metapb.GrantReply, error) { return l.quotas.Grant(ctx, req) })
+	return ask(ctx, s.serving, func(l *leadership) (*metapb.GrantReply, error) {
+		return l.quotas.Grant(ctx, req, l.mirrors.Promotes(dfs.SessionID(req.Session)))
+	})
 }
 
 // SetQuota sets limits.

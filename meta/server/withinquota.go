@@ -31,7 +31,7 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 			m.refuse(&m.commands[i], dfs.EDQUOT)
 		}
 	}
-	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, m.needsRoom) {
+	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, m.needsRoom) || m.l.mirrors.Promotes(m.session) {
 		return m.lock(ctx)
 	}
 	// Mounts may need the inodes to return their grants, so the wait for room comes first. The recalls then bring changes

@@ -259,3 +259,24 @@ func TestHardLinksAreReadOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestQuotaOfAUserStopsNoPromotion(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		give := func(name string) {
+			must(source.fs.SetAttr(ctx, root, must(source.fs.Lstat(ctx, "/top/"+name)).Ino, client.SetAttr{UID: new(uint32(7))}))
+		}
+		give("large")
+		give("small")
+		target.now(id)
+		want := source.tree(0)
+		for !must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER, Number: 7, BytesMax: new(int64(1 << 20))})).Ready {
+			time.Sleep(time.Second)
+		}
+		source.write("large", 1)
+		source.write("small", 2<<20)
+		target.fails(id, "quota")
+		target.promote(id)
+		target.has(0, want)
+	})
+}
