@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"dfs"
@@ -131,8 +132,10 @@ func (l *Leader) report(ctx context.Context, req *mirrorpb.ReportRequest) (*mirr
 		return nil, dfs.EINVAL
 	}
 	for _, text := range textsOf(s) {
-		if text != &s.Error || s.Question == mirrorpb.State_NONE || len(*text) > questionBytesMax {
+		if text != &s.Error || s.Question == mirrorpb.State_NONE {
 			*text = duty.CutText(*text)
+		} else {
+			*text = strings.ToValidUTF8(s.Error[:min(len(s.Error), questionBytesMax)], "")
 		}
 	}
 	if req.Commit != 0 {

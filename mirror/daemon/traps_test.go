@@ -280,3 +280,14 @@ func TestQuotaOfAUserStopsNoPromotion(t *testing.T) {
 		target.has(0, want)
 	})
 }
+
+func TestLongQuestionKeepsAsMuchAsFits(t *testing.T) {
+	withMirror(t, func(t *testing.T, _, target *testSite, id uint64) {
+		c := target.copies()[0]
+		c.State.Question, c.State.Error = mirrorpb.State_TENANTS, strings.Repeat("q", 2000)
+		c = must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Report, &mirrorpb.ReportRequest{Copy: id, Session: c.Worker, Serial: c.Serial + 100, State: c.State}))
+		if len(c.State.Error) != 1536 {
+			t.Errorf("it has %d bytes", len(c.State.Error))
+		}
+	})
+}
