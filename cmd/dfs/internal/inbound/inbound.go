@@ -92,6 +92,8 @@ type options struct {
 	rate, manifest string
 	bucket         command.Bucket
 	exclude        []string
+
+	noted []string // before the question, after which the job begins again
 }
 
 func (o *options) register(cmd *cobra.Command) *cobra.Command {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,7 +90,10 @@ func (r *report) show(e *transfer.Event) {
 			r.shown = time.Now()
 			fmt.Fprintln(hints, progressText(p))
 		}
-	case e.Note != "":
+	case e.Note != "" && !slices.Contains(r.noted, e.Note):
+		if !r.job.Confirmed {
+			r.noted = append(r.noted, e.Note)
+		}
 		fmt.Fprintln(hints, e.Note)
 	}
 }

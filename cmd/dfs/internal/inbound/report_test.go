@@ -1,8 +1,11 @@
 package inbound
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/transfer"
@@ -32,5 +35,19 @@ func TestExcludeByAPathFromTheRootIsRefused(t *testing.T) {
 		if err := (&options{Env: &command.Env{}, rate: "none", fromRoot: true, exclude: []string{pattern}}).read("/source", "/site"); taken != (err == nil) {
 			t.Errorf("%s: %v", pattern, err)
 		}
+	}
+}
+
+func TestConfirmedRunRepeatsNoNote(t *testing.T) {
+	var said strings.Builder
+	cmd, o := &cobra.Command{}, &options{}
+	cmd.SetErr(&said)
+	newReport(cmd, o, "").show(&transfer.Event{Note: "warning"})
+	o.job.Confirmed = true
+	for _, note := range []string{"warning", "news"} {
+		newReport(cmd, o, "").show(&transfer.Event{Note: note})
+	}
+	if said.String() != "warning\nnews\n" {
+		t.Errorf("it says %q", &said)
 	}
 }
