@@ -121,7 +121,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			o, err = r.join(t, digest, from, same && !from.Old)
 		} else if err == nil && home != 0 {
 			err = r.bringBack(o, home)
-		} else if err == nil && o.Version != 0 && r.needLocks() == nil { // the bucket's default may have locked it
+		} else if err == nil && o.Version != 0 && !errors.Is(r.needLocks(), object.NoLocks) { // the bucket's default may have locked it
 			err = r.protect(o.Version)
 		}
 		if err == nil {
