@@ -36,6 +36,9 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	return attr, lease, err
 }
 
+// staleMax bounds the tries of a lookup whose file is freed each time. The timeout does not: each request has its own.
+const staleMax = 8
+
 // lookupReal is LookupName without the hidden folders of a real folder.
 func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, under uint64, err error) {
 	if parent.IsHidden() {
@@ -72,7 +75,7 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		}
 	}
 	defer fs.ahead.HoldTurn(parent)()
-	reads := fs.ahead.WantsExtents()
+	reads, stale := fs.ahead.WantsExtents(), 0
 	for about := (lease.Subject{Ino: parent, Name: name}); ; about = lease.Anything {
 		at, reply, err := queue.AskFlushed(ctx, fs.changes, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session, Extents: reads}
@@ -93,7 +96,8 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		if len(reply.Extents) > 0 {
 			fs.leases.CacheExtents(at, &attr, reply.Extents)
 		}
-		if attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr); !errors.Is(err, dfs.ESTALE) { // else the file has lost the name meanwhile
+		attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr)
+		if stale++; !errors.Is(err, dfs.ESTALE) || stale == staleMax { // else the file has lost the name meanwhile
 			return attr, under, err
 		}
 	}

@@ -27,3 +27,24 @@ func TestLookupOfAFileThatIsFreedMeanwhileIsNotStale(t *testing.T) {
 		}
 	})
 }
+
+func TestLookupEndsIfItsFileIsFreedEachTime(t *testing.T) {
+	withCluster(t, clusterOptions{}, func(t *testing.T, c *cluster) {
+		fs, left := c.dial(), 20
+		write := func() error { return errors.Join(fs.WriteFile(bg, root, "/f", []byte("text"), 0o644), fs.Sync(bg)) }
+		var replace func()
+		replace = func() {
+			if err := errors.Join(write(), fs.Unlink(bg, root, dfs.RootIno, "f"), write()); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(1500 * time.Millisecond)
+			if left--; left > 0 {
+				c.master.slowAttr.Store(&replace)
+			}
+		}
+		replace()
+		if _, err := fs.Lookup(bg, dfs.Cred{}, dfs.RootIno, "f"); left == 0 {
+			t.Errorf("it has gone on until the file stayed: %v", err)
+		}
+	})
+}
