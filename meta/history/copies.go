@@ -42,10 +42,9 @@ func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path s
 		}
 	}
 	sn := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, likely: strings.SplitN(path, "/", likelyMax)}
-	began, harmless := k.group.Now(), false
-	sn.onLate = func(late []dfs.SessionID) { harmless = k.areApart(late, op.Area, path) }
-	made, err := sn.one(ctx, op)
-	if harmless && made.Time.Compare(began) > 0 { // else an earlier try has made it
+	began := k.group.Now()
+	made, late, err := sn.one(ctx, op)
+	if len(late) > 0 && k.areApart(late, op.Area, path) && made.Time.Compare(began) > 0 { // else an earlier try has made it
 		made.Unflushed = false
 	}
 	if errors.Is(err, dfs.EMLINK) {

@@ -56,8 +56,7 @@ type snapshotter struct {
 	patience    time.Duration         // for the mounts to flush
 	withoutLate bool                  // else a late mount makes it fail
 	forCopy     bool                  // a lapsed mount is late too: the copy may be the last one
-	lacks       *bool                 // is set if a mount was late, which a snapshot below meta.TrustLevel cannot store; may be nil
-	onLate      func([]dfs.SessionID) // hears of those mounts; may be nil
+	onLate      func([]dfs.SessionID) // hears of the late mounts; may be nil
 	likely      []string              // names that the path of the area may have
 }
 
@@ -127,9 +126,6 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSn
 		if sn.onLate != nil {
 			sn.onLate(late)
 		}
-		if sn.lacks != nil {
-			*sn.lacks = true
-		}
 		for _, op := range ops {
 			op.Unflushed = k.node.Level() >= meta.TrustLevel
 		}
@@ -155,10 +151,10 @@ func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]m
 	return k.putSnapshots(ops)
 }
 
-// one is create for one snapshot. A refusal is a dfs.Errno.
-func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Snapshot, err error) {
+// one is create for one snapshot, and also returns the late mounts. A refusal is a dfs.Errno.
+func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Snapshot, late []dfs.SessionID, err error) {
 	var r meta.Reply
-	sn.lacks = new(bool)
+	sn.onLate = func(mounts []dfs.SessionID) { late = mounts }
 	for range 3 { // a program may rename the folder meanwhile
 		var replies []meta.Reply
 		if replies, err = sn.create(ctx, op); err != nil {
@@ -170,11 +166,12 @@ func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Sna
 	}
 	if err = cmp.Or(err, r.Errno.Err()); err != nil {
 		sn.k.current.Store(false)
-		return s, err
+		return s, nil, err
 	}
-	return s, sn.k.group.Read(ctx, func(v meta.View) (err error) {
+	err = sn.k.group.Read(ctx, func(v meta.View) (err error) {
 		s, err = v.Snapshot(r.Token)
-		s.Unflushed = s.Unflushed || *sn.lacks
+		s.Unflushed = s.Unflushed || len(late) > 0 // below meta.TrustLevel it cannot store that
 		return err
 	})
+	return s, late, err
 }

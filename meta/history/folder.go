@@ -88,7 +88,7 @@ func (k *Keeper) createNamed(ctx context.Context, req *adminpb.CreateSnapshotReq
 		}
 		most = meta.AreaSnapshotsMax
 	}
-	made, err := sn.one(ctx, &meta.PutSnapshot{Name: req.Name, By: cmp.Or(req.By, "admin"), Nonce: req.Nonce, Area: folder})
+	made, _, err := sn.one(ctx, &meta.PutSnapshot{Name: req.Name, By: cmp.Or(req.By, "admin"), Nonce: req.Nonce, Area: folder})
 	switch {
 	case errors.Is(err, dfs.EEXIST):
 		return nil, status.Errorf(codes.AlreadyExists, "there is a snapshot %q already: choose another name, or remove it first", req.Name)

@@ -29,7 +29,8 @@ const (
 // Create has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long. likely are
 // names that the path of the area may have.
 func (k *Keeper) Create(ctx context.Context, op *meta.PutSnapshot, likely ...string) (meta.Snapshot, error) {
-	return snapshotter{k: k, patience: FlushMax, withoutLate: op.By == "", likely: likely}.one(ctx, op)
+	made, _, err := snapshotter{k: k, patience: FlushMax, withoutLate: op.By == "", likely: likely}.one(ctx, op)
+	return made, err
 }
 
 // Remove hides a snapshot, and has its old rows freed.
