@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"strings"
 
 	"dfs"
 	"dfs/internal/access"
@@ -15,19 +16,25 @@ import (
 
 // The folders of a backup may still exist in the cluster, at their old places or elsewhere.
 
-// findOriginal returns the folder that stands for the original today, and then those above it. A failover or a restore gives it
-// another inode, so without the old one its path decides.
-func (b *backup) findOriginal(ctx context.Context, top *entry) ([]dfs.Attr, error) {
-	if b.ownIDs {
-		if today, err := b.pathToday(ctx, dfs.Ino(top.ID)); len(today) > 0 || err != nil {
-			return today, err
+// findOriginal finds the folder that stands for the original today, and those above it and its place. A failover or a restore
+// gives it another inode, so without the old one its path decides.
+func (b *backup) findOriginal(ctx context.Context, top *entry) (err error) {
+	ino := b.fs.Root()
+	for name := range strings.SplitSeq(b.originalPath(), "/") {
+		if name != "" && ino != 0 && err == nil {
+			b.way = append(b.way, ino)
+			ino, err = b.find(ctx, ino, name)
 		}
 	}
-	ino, err := b.find(ctx, b.fs.Root(), b.originalPath())
-	if err != nil || b.topless || ino == b.fs.Root() { // every cluster has a root
-		return nil, err
+	if b.ownIDs && err == nil {
+		b.today, err = b.pathToday(ctx, dfs.Ino(top.ID))
+	} else if ino == 0 { // another cluster may have another layout
+		b.way = nil
 	}
-	return b.pathToday(ctx, ino)
+	if err == nil && len(b.today) == 0 && !b.topless && ino != b.fs.Root() { // every cluster has a root
+		b.today, err = b.pathToday(ctx, ino)
+	}
+	return err
 }
 
 func (b *backup) originalPath() string {
@@ -56,8 +63,8 @@ func (b *backup) refuseWrongDepth(ctx context.Context, top *entry) error {
 	if !b.Delete || !b.targetHasFiles() || b.inPlace {
 		return nil
 	}
-	if above, err := b.targetIsAbove(ctx); above || err != nil {
-		return cmp.Or(err, cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target"))
+	if b.targetIsAbove() {
+		return cli.Refusedf("the target lies above the folder that is restored, and --delete would empty it for that folder's files. Nothing was changed: name that folder as the target")
 	}
 	above, err := b.pathToday(ctx, b.top.Ino)
 	if b.kinship(top, &b.top) != same && slices.ContainsFunc(above, func(a dfs.Attr) bool { return a.Ino != b.top.Ino && len(b.today) > 0 && a.Ino == b.today[0].Ino }) {
@@ -67,23 +74,9 @@ func (b *backup) refuseWrongDepth(ctx context.Context, top *entry) error {
 }
 
 // targetIsAbove reports whether the target contains the original, or its place. Users of restic expect the whole path below a target.
-func (b *backup) targetIsAbove(ctx context.Context) (bool, error) {
-	if slices.IndexFunc(b.today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) > 0 ||
-		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino }) {
-		return true, nil
-	}
-	at := b.originalPath()
-	ino, err := b.find(ctx, b.fs.Root(), at)
-	if ino == 0 && !b.ownIDs { // another cluster may have another layout
-		return false, err
-	}
-	for at != "/" && err == nil {
-		at = path.Dir(at)
-		if ino, err = b.find(ctx, b.fs.Root(), at); ino == b.top.Ino {
-			return true, nil
-		}
-	}
-	return false, err
+func (b *backup) targetIsAbove() bool {
+	return slices.Contains(b.way, b.top.Ino) || slices.IndexFunc(b.today, func(a dfs.Attr) bool { return a.Ino == b.top.Ino }) > 0 ||
+		b.ownIDs && slices.ContainsFunc(b.above, func(g access.Gate) bool { return g.Ino == b.top.Ino })
 }
 
 // lookAtOriginal decides whether the target must be private: for the folders above the original, as they were, and unless

@@ -96,7 +96,8 @@ type backup struct {
 	repo      *restic.Repo
 	snapshot  restic.Snapshot
 	settings  []byte
-	today     []dfs.Attr // see findOriginal
+	today     []dfs.Attr // see findOriginal: the original, and then the folders above it
+	way       []dfs.Ino  // the folders above its old path
 	inPlace   bool       // the target is the original
 	lacks     [][]byte   // see settings.Lacks
 	lastNames []string   // of the paths that it lacks or has excluded
@@ -169,7 +170,7 @@ func (b *backup) open(ctx context.Context) error {
 	}
 	b.inPlace = len(b.missing) == 0 && b.isOriginal(top, &b.top)
 	b.settings, b.above = top.Settings, b.gatesThen(ctx)
-	if b.today, err = b.findOriginal(ctx, top); err != nil {
+	if err := b.findOriginal(ctx, top); err != nil {
 		return err
 	}
 	if err := b.refuseWrongDepth(ctx, top); err != nil {
