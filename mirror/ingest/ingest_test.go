@@ -69,7 +69,7 @@ func TestJobs(t *testing.T) {
 		"followsNoMovedFolder": followsNoMovedFolder, "undoesNoChmod": undoesNoChmod, "stopsAtAClosedSource": stopsAtAClosedSource, "sparesAnEscapedObject": sparesAnEscapedObject,
 		"givesAnotherGroupNoRights": givesAnotherGroupNoRights, "seesStoresBelowAnOverlay": seesStoresBelowAnOverlay,
 		"sparesTheHistoryOfAnEmptiedFolder": sparesTheHistoryOfAnEmptiedFolder, "knowsWhereItsOriginalsAre": knowsWhereItsOriginalsAre, "takesNoHalfRestoreForWhole": takesNoHalfRestoreForWhole, "sparesNewWork": sparesNewWork, "sparesAnObjectThatMoves": sparesAnObjectThatMoves,
-		"opensNoLeftover": opensNoLeftover, "namesAClosedFolder": namesAClosedFolder, "needsItsMark": needsItsMark, "marksItsTarget": marksItsTarget, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
+		"opensNoLeftover": opensNoLeftover, "deletesNothingForAReservedName": deletesNothingForAReservedName, "namesAClosedFolder": namesAClosedFolder, "needsItsMark": needsItsMark, "marksItsTarget": marksItsTarget, "deletesLast": deletesLast, "opensNothingThatItCouldNotReplace": opensNothingThatItCouldNotReplace,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

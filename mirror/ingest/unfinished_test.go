@@ -35,3 +35,13 @@ func needsItsMark(r *rig) {
 	}
 	r.is([]any{errors.Is(restore(), dfs.ENOSPC), r.names("")}, "[true []]")
 }
+
+func deletesNothingForAReservedName(r *rig) {
+	r.sh("touch f g")
+	r.run()
+	part := workfolder.Staged(r.stat("").Ino, "f")
+	r.sh("mv f " + part)
+	r.spec.Delete = true
+	r.run(part)
+	r.is(r.names(""), "[f g]")
+}
