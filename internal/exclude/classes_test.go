@@ -17,7 +17,7 @@ func TestClassesMeanWhatTheyDoInAShell(t *testing.T) {
 }
 
 func TestFormsThatRsyncReadsOtherwiseAreRefused(t *testing.T) {
-	for pattern, taken := range map[string]bool{"cache/": false, "a/b": false, "/cache/": true, "./a/b": true} {
+	for pattern, taken := range map[string]bool{"cache/": false, "a/b": false, "/cache/": true, "./a/b": true, "/d?": false, "/d[12]": false, "./d[12]?": true} {
 		if _, err := Parse([]string{pattern}); taken != (err == nil) {
 			t.Errorf("%s: %v", pattern, err)
 		}

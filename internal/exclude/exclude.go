@@ -23,7 +23,9 @@ const (
 // Parse returns patterns as people write them in their one form.
 func Parse(texts []string) (patterns [][]byte, err error) {
 	for _, text := range texts {
-		if path.IsAbs(text) || strings.HasPrefix(text, "./") {
+		if path.IsAbs(text) && strings.ContainsAny(text, "?[") {
+			return nil, fmt.Errorf("cannot exclude %q: a path is no pattern: write %q for such names at any depth, or %q for the path with just these characters", text, path.Base(text), "."+text)
+		} else if path.IsAbs(text) || strings.HasPrefix(text, "./") {
 			text = path.Clean("/" + text)
 		} else if strings.Contains(text, "/") && strings.Contains(text, "*") {
 			return nil, fmt.Errorf("cannot exclude %q: * works only within a name, and %q matches at any depth", text, path.Base(text))
