@@ -71,6 +71,7 @@ func findBackup(list []restic.Snapshot, id string) (found *restic.Snapshot) {
 // lastBackup returns nil if somebody has removed it, or changed its files.
 func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 	list, err := w.repo.Snapshots(ctx)
+	err = w.noteDamage(err)
 	if last := findBackup(list, w.state.Backup); last != nil {
 		if last.ID.String() == w.state.Backup {
 			return last, nil
@@ -79,10 +80,18 @@ func (w *worker) lastBackup(ctx context.Context) (*restic.Snapshot, error) {
 			return last, nil
 		}
 		return nil, nil
-	} else if errors.Is(err, restic.ErrDamaged) { // which must not stop new backups
-		return nil, nil
 	}
 	return nil, askForRepository(err)
+}
+
+// noteDamage returns any other error. Damage must not stop new backups, and counts until a verification passes.
+func (w *worker) noteDamage(err error) error {
+	if !errors.Is(err, restic.ErrDamaged) {
+		return err
+	}
+	w.logger.Error("the repository has a lost or damaged file", "err", err)
+	w.state.Differs = strings.ToValidUTF8(err.Error(), "?")
+	return nil
 }
 
 // surveyPause, for each file of a repository, bounds what scheduled rounds spend on surveys: a bucket gets one request in 100 s.
@@ -103,10 +112,7 @@ func (w *worker) survey(ctx context.Context, r *round) error {
 	if err == nil {
 		err = w.repo.RereadIndex(ctx, reread)
 	}
-	if errors.Is(err, restic.ErrDamaged) {
-		w.logger.Error("the repository has a lost or damaged file", "err", err)
-		w.state.Differs = strings.ToValidUTF8(err.Error(), "?")
-	} else if err != nil {
+	if err := w.noteDamage(err); err != nil {
 		return err
 	}
 	w.nextSurvey = time.Now().Add(time.Duration(files) * surveyPause)

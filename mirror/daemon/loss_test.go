@@ -185,3 +185,19 @@ func TestPromotionNamesAnUnfinishedRestore(t *testing.T) {
 		}
 	})
 }
+
+func TestDamagedNewestBackupCountsUntilAVerificationPasses(t *testing.T) {
+	withMirror(t, func(t *testing.T, s, _ *testSite, _ uint64) {
+		id := s.backUp("secret")
+		name := "snapshots/" + s.now(id).Backup
+		check(s.vault.Flip("/vault/"+name, 20, 1))
+		s.vault.Evict()
+		if wrong := s.now(id).Differs; !strings.Contains(wrong, name) {
+			t.Errorf("the round says %q", wrong)
+		}
+		check(s.vault.Remove("/vault/" + name))
+		if wrong := s.verify(id); wrong != "" {
+			t.Error(wrong)
+		}
+	})
+}

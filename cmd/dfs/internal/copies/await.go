@@ -19,7 +19,7 @@ import (
 var errUnattended = errors.New("no dfs-mirror runs in this cluster: the work begins when you start one, as by 'dfs setup mirror'")
 
 const mendRepository = "give the packs that 'restic check --read-data' names to 'restic repair packs' (0.17 or later), which saves their sound data; skip its advice to repair the snapshots. " +
-	"Else move them out of the repository, keep them for the older backups, and run 'restic rebuild-index'. Then run 'dfs backup now', which fails once more, and 'dfs backup verify'"
+	"Else move them out of the repository, keep them for the older backups, and run 'restic rebuild-index'. Move a damaged file of snapshots/ out too. Then run 'dfs backup now', which fails once more, and 'dfs backup verify'"
 
 // lineEvery is the time between lines of progress, without a terminal.
 const lineEvery = 10 * time.Second
