@@ -204,3 +204,13 @@ func (w *writer) unprotect(ctx context.Context, a *dfs.Attr) error {
 	a.Flags &^= protections
 	return w.fs.Chattr(ctx, root, a.Ino, 0)
 }
+
+// protectUnfinished gives the folders that Write has not finished their flags back, also after a signal.
+func (w *writer) protectUnfinished(ctx context.Context) error {
+	for ino, flags := range w.lifted {
+		if err := w.fs.Chattr(context.WithoutCancel(ctx), root, ino, flags); err != nil && !errors.Is(err, dfs.ESTALE) {
+			return fmt.Errorf("set the flags of chattr again: %w", err)
+		}
+	}
+	return nil
+}

@@ -143,6 +143,9 @@ func (w *writer) mkdir(ctx context.Context, cred dfs.Cred, at place) (dfs.Attr, 
 
 // open prepares a folder for changes.
 func (w *writer) open(ctx context.Context, d *dir) error {
+	if flags := d.attr.Flags & protections; flags != 0 && w.Staging != nil {
+		w.lifted[d.attr.Ino] = flags
+	}
 	if err := w.unprotect(ctx, &d.attr); err != nil || !w.based || d.area.top != d {
 		return err
 	}
@@ -237,7 +240,11 @@ func (w *writer) leave(ctx context.Context, d *dir) error {
 			return err
 		}
 	}
-	return w.finishSoon(ctx, d.place, d.attr.Ino, d.record, false)
+	err := w.finishSoon(ctx, d.place, d.attr.Ino, d.record, false)
+	if err == nil {
+		delete(w.lifted, d.attr.Ino)
+	}
+	return err
 }
 
 // postpone runs a step after all records. The folders above it get their attributes later still.

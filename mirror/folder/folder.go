@@ -102,7 +102,7 @@ var root = dfs.Cred{Checked: true}
 func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, opts Options) (Stats, error) {
 	w := &writer{
 		Options: opts, fs: fs, top: top, synced: time.Now(), seed: maphash.MakeSeed(),
-		links: map[linkKey]dfs.Ino{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{},
+		links: map[linkKey]dfs.Ino{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{}, lifted: map[dfs.Ino]uint32{},
 	}
 	if w.calls.SetLimit(callsMax); w.DeleteLast {
 		var err error
@@ -125,7 +125,7 @@ func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, 
 	if err == nil {
 		err = w.sync(ctx, 0)
 	}
-	return w.stats, cmp.Or(err, w.calls.Wait())
+	return w.stats, cmp.Or(err, w.calls.Wait(), w.protectUnfinished(ctx))
 }
 
 type writer struct {
@@ -147,6 +147,8 @@ type writer struct {
 	links map[linkKey]dfs.Ino  // the copies of files with several names
 	homes map[uint64]dfs.Ino   // for Staging: the subvolume of the first name, by ID
 	taken map[dfs.Ino]struct{} // those of them that existed before, and may have wrong names too
+
+	lifted map[dfs.Ino]uint32 // for Staging: the former flags of chattr of the folders that are not finished
 
 	staged    []File
 	afterSync []func() error

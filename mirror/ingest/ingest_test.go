@@ -517,6 +517,8 @@ func obeysChattr(r *rig) {
 	r.is(r.read("log")+r.read("d/f")+r.read("other"), "old\nold\nnew\n")
 	r.is(r.tryWith(func(e *entry) { e.Protections = e.old.Flags & access.Protections }), nil)
 	r.equal("log", "d/f")
+	r.is(r.tryWith(func(e *entry) { e.Protections = e.old.Flags & access.Protections; breakAtF(e) }) != nil, true)
+	r.is(r.stat("d").Flags&access.Protections, dfs.FlagAppendOnly)
 }
 
 func keepsTheACLOfTheTarget(r *rig) {
