@@ -3,7 +3,9 @@ package mirrors
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"time"
@@ -52,6 +54,14 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 		if text := access.FormatGates(gates); len(text) <= gatesBytesMax {
 			out.GatesAbove = text
 		}
+	} else if out.ClosedAbove { // a mirror may not read these folders, and only needs to notice a change
+		sum := sha256.New()
+		for _, f := range above {
+			if closed(f) {
+				fmt.Fprintln(sum, f.Mode&0o111, f.UID, f.GID, gate(f).ACL)
+			}
+		}
+		out.GatesAbove = fmt.Sprintf("%x", sum.Sum(nil))
 	}
 	if err == nil && c.Kind == mirrorpb.Copy_MIRROR {
 		out.Published, err = hasGuests(v, folder, !c.State.GetRejoining()) // a rejoin ends the folder's own buckets

@@ -40,7 +40,8 @@ const published = "this folder overlaps a bucket whose policy admits guests as i
 func (w *worker) checkTarget(ctx context.Context, r *round) error {
 	s := w.state
 	first, hidden := s.Snapshot == 0 && !s.Torn, r.ClosedAbove && !r.Private
-	if s.MayOpen = s.MayOpen && hidden; !first && (!hidden || s.MayOpen) {
+	gates := hash(r.GatesAbove) // other ones may keep out more users than an admin has accepted
+	if s.MayOpen = s.MayOpen && hidden; !first && (!hidden || s.MayOpen && bytes.Equal(s.OpenFor, gates)) {
 		return nil
 	}
 	top, err := w.fs.GetAttr(ctx, dfs.Ino(w.copy.Folder))
@@ -51,11 +52,13 @@ func (w *worker) checkTarget(ctx context.Context, r *round) error {
 		err = errors.New("the folder is not empty, and the mirror would remove its files: run 'dfs mirror remove', and choose a new one")
 	case own.Published:
 		err = r.ask(mirrorpb.State_OPEN, "%s: choose another folder, or run 'dfs mirror accept'", published)
-		s.MayOpen = hidden && err == nil
 	case own.PrivateAbove || !hidden && !own.Closed:
+		return nil
 	default:
 		err = r.ask(mirrorpb.State_OPEN, "the folder gets the mode of its source, and may be open to more users here: close a folder above it to all but root, or run 'dfs mirror accept'")
-		s.MayOpen = hidden && err == nil
+	}
+	if hidden && err == nil {
+		s.MayOpen, s.OpenFor = true, gates
 	}
 	return err
 }

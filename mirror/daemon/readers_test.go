@@ -491,3 +491,15 @@ func TestRejoinAsksForAReplacedFolderAndForOtherBuckets(t *testing.T) {
 		source.fails(back, `"box", have other settings`)
 	})
 }
+
+func TestAcceptCoversNoLaterClosing(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		for _, mode := range []uint32{0o750, 0o700} {
+			source.chmod("/", mode)
+			target.fails(id, "open to more users")
+			target.order(id, mirrorpb.ControlRequest_ACCEPT)
+			target.now(id)
+			target.now(id)
+		}
+	})
+}
