@@ -602,7 +602,7 @@ func (s *Server) ListXattr(ctx context.Context, req *metapb.ListXattrRequest) (*
 
 // StatFS returns the space of the cluster, as the folder's policy would use it, within the quotas of the folders above.
 func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb.StatFSReply, error) {
-	l, counters, leader := dfs.DefaultLayout, meta.Counters{}, s.leading.Load()
+	l, counters := dfs.DefaultLayout, meta.Counters{}
 	var quotas []*meta.Quota
 	err := s.read(ctx, func(v meta.View) error {
 		attr, err := v.GetAttr(dfs.Ino(req.Ino))
@@ -612,11 +612,7 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		if quotas, err = v.QuotasOf(attr.Account()); err != nil {
 			return err
 		}
-		if leader == nil {
-			counters, err = v.Counters()
-		} else {
-			counters, err = leader.totals(v)
-		}
+		counters, err = s.leading.Load().totals(v)
 		return err
 	})
 	if err != nil {
@@ -626,7 +622,7 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		l = own
 	}
 	total, free := s.capacity(l.Class())
-	if leader != nil { // what other programs take of the disks is no part of this file system
+	if leader := s.leading.Load(); leader != nil { // what other programs take of the disks is no part of this file system
 		total = min(total, free+leader.keeper.State().Usage.ByClass[l.Class()])
 	}
 	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}

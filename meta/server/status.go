@@ -60,8 +60,11 @@ func (snap *overview) read(l *leadership, v meta.View, req *adminpb.StatusReques
 	return err
 }
 
-// totals returns the counters for monitors. Each session has a part of them, so they may be out of date.
+// totals returns the counters for monitors. Each session has a part of them, so they may be out of date. l may be nil.
 func (l *leadership) totals(v meta.View) (meta.Counters, error) {
+	if l == nil {
+		return v.Counters()
+	}
 	return l.counters.Get(func() (meta.Counters, int, error) {
 		c, err := v.Counters()
 		return c, int(c.Sessions), err
