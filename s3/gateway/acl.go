@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"slices"
 
@@ -44,6 +45,10 @@ type acl struct {
 	// On a mount, xattrs move with a file and outlive its bytes. So the ACL of an object names what it was given to.
 	Object string `json:",omitempty"` // BUCKET/KEY
 	ETag   string `json:",omitempty"` // empty: the bytes that came with the ACL
+
+	// Scope is the bucket's aclScopeSetting. Files can be copied to another bucket of the same name, which lacks the settings
+	// that have switched their ACLs off. A promotion or a restore copies the scope together with those settings.
+	Scope string `json:",omitempty"`
 }
 
 type grant struct {
@@ -94,12 +99,22 @@ func (b *bucket) decodeACL(text []byte) (a acl) {
 	return a
 }
 
+func (b *bucket) aclScope() string { return string(b.entry.Settings[aclScopeSetting]) }
+
+// newACLScope returns none below newestLevel, where older gateways may still write ACLs without it. via is any folder.
+func (r *request) newACLScope(via *bucket) ([]byte, error) {
+	if _, err := r.versioning(via); err != nil || via.about.GetLevel() < newestLevel {
+		return nil, err
+	}
+	return []byte(rand.Text()[:12]), nil
+}
+
 func (b *bucket) acl() acl { return b.decodeACL(b.entry.Settings[aclSetting]) }
 
 // aclOf returns the ACL of an object, also while modes keep it from counting: the next chmod may open the object again.
 func (b *bucket) aclOf(o *objects.Object, key string) acl {
 	a := b.decodeACL([]byte(o.Xattr(aclXattr)))
-	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() {
+	if a.Object != b.name+"/"+key || a.Scope != b.aclScope() || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() {
 		return privateTo(b.ownerID())
 	}
 	return a
@@ -202,7 +217,7 @@ func (r *request) objectACL(owner, etag string) (string, error) {
 	if err == nil && etag == "" && a.opens(owner, b.ownerID()) {
 		err = r.checkReplacedMode()
 	}
-	a.Object, a.ETag = b.name+"/"+r.key, etag
+	a.Object, a.ETag, a.Scope = b.name+"/"+r.key, etag, b.aclScope()
 	return string(a.encode(b)), err
 }
 

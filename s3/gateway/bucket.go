@@ -161,8 +161,7 @@ func (r *request) createBucket() error {
 	}
 	locks, err := strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"), r.readFirstSettings(b)
 	if err == nil && locks {
-		home := &bucket{Bucket: r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: r.caller.Actor.Path})}
-		err = cmp.Or(r.mayLock(&bucket{entry: b.entry, member: true}), r.needLevel(home, "object lock"))
+		err = cmp.Or(r.mayLock(&bucket{entry: b.entry, member: true}), r.needLevel(r.homeBucket(), "object lock"))
 	}
 	if err != nil {
 		return err
@@ -171,7 +170,7 @@ func (r *request) createBucket() error {
 		err = cmp.Or(r.freeName(r.bucketName), apiError(s3err.ErrBucketAlreadyExists))
 	}
 	if errors.Is(err, apiError(s3err.ErrBucketAlreadyOwnedByYou)) { // as in Amazon's first region, the same request may come again
-		if old, _, _ := r.lookUp(r.bucketName); maps.EqualFunc(old.GetSettings(), b.entry.Settings, bytes.Equal) {
+		if old, _, _ := r.lookUp(r.bucketName); sameSettings(old.GetSettings(), b.entry.Settings) {
 			err = nil
 		}
 	}
@@ -183,6 +182,19 @@ func (r *request) createBucket() error {
 		r.http.Response.Header.Set("X-Amz-Bucket-Arn", auth.ResourceArnPrefix+r.bucketName)
 	}
 	return r.bucketFailure(err)
+}
+
+// homeBucket is the folder of the caller's key, for questions to the leader.
+func (r *request) homeBucket() *bucket {
+	return &bucket{Bucket: r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: r.caller.Actor.Path})}
+}
+
+// sameSettings compares what a request can choose.
+func sameSettings(a, b map[string][]byte) bool {
+	a, b = maps.Clone(a), maps.Clone(b)
+	delete(a, aclScopeSetting)
+	delete(b, aclScopeSetting)
+	return maps.EqualFunc(a, b, bytes.Equal)
 }
 
 func (r *request) mayLock(b *bucket) error {
@@ -264,6 +276,11 @@ func (r *request) create(b *metapb.Bucket) error {
 	_, _ = home.Lstat(b.Name) // a mount that has moved a bucket here now sends that
 	if err := r.mayName(b); err != nil {
 		return err
+	}
+	if scope, err := r.newACLScope(r.homeBucket()); err != nil {
+		return err
+	} else if scope != nil {
+		b.Settings[aclScopeSetting] = scope
 	}
 	if err = home.Mkdir(b.Name, 0o777); errors.Is(err, fs.ErrExist) {
 		var info fs.FileInfo

@@ -196,3 +196,16 @@ func TestRightsCountUntilTheLastByte(t *testing.T) {
 	}
 	has(t, s.root, "box/k", text)
 }
+
+// A copy of a folder brings the ACLs along, but not the settings that have switched them off.
+func TestACLCountsInNoOtherBucketOfItsName(t *testing.T) {
+	t.Parallel()
+	s, text, public := newSite(t, Config{}), []byte("text"), []string{"X-Amz-Acl", "public-read"}
+	nobody := s3client.New(s.root.URL, "", "")
+	must(t, s.root.Put("box/old", text, public...), s.root.Put("box", nil))
+	has(t, nobody, "box/old", text)
+	must(t, s.tree.Rename("box/old", "aside"), errOf(s.root.Do(io.Discard, http.MethodDelete, "box", nil)), s.root.Put("box", nil), s.tree.Rename("aside", "box/old"))
+	refused(t, errOf(nobody.Get("box/old")), "AccessDenied")
+	must(t, s.root.Put("box/old?acl", nil, public...))
+	has(t, nobody, "box/old", text)
+}

@@ -25,6 +25,7 @@ const (
 	corsSetting      = "cors"               // likewise
 	blockSetting     = "block"              // XML, see block
 	ownershipSetting = "ownership"          // a word of S3
+	aclScopeSetting  = "acl-scope"          // random, see acl
 	tagsSetting      = "tags"               // as the query of a URL
 )
 
@@ -119,6 +120,15 @@ func (*calls) PutBucketOwnershipControls(ctx context.Context, _ string, o types.
 	r := requestOf(ctx)
 	if o == withoutACLs && r.bucket.acl().opens(r.bucket.ownerID()) {
 		return apiError(s3err.ErrInvalidBucketAclWithObjectOwnership)
+	}
+	if had := r.bucket.entry.Settings; had[ownerSetting] == nil && had[ownershipSetting] == nil && had[aclScopeSetting] == nil { // an admin's bucket, which has had no ACLs
+		scope, err := r.newACLScope(r.bucket)
+		if err == nil {
+			err = r.set(aclScopeSetting, scope)
+		}
+		if err != nil {
+			return r.bucketFailure(err)
+		}
 	}
 	return r.set(ownershipSetting, []byte(o))
 }
