@@ -270,7 +270,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "MIRROR_LATE", Severity: Warning, AlertAfter: 3 * time.Minute,
-		Meaning: "The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. Source and target both show this.",
+		Meaning: "The newest whole snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. The source shows this too, unless rounds still end.",
 		Next:    "read the reason in 'dfs mirror list' at the target; if that follows no more, run 'dfs mirror remove' at the source",
 	},
 	{

@@ -73,6 +73,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
 	} else if req.Restoring {
 		return &mirrorpb.DeltaReply{}, l.noteRestore(ctx, cred, folder)
+	} else if req.Unfinished {
+		return &mirrorpb.DeltaReply{}, l.refuseUnfinished(ctx, folder)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

@@ -35,6 +35,8 @@ func (l *Leader) isLate(c *mirrorpb.Copy) bool {
 		return true
 	case s.FreshNanos == 0:
 		return !l.works(c) && l.age(max(c.AddedNanos, c.HeldNanos)) > lateMin
+	case c.NeedsWorker() && s.Base.Incomplete():
+		return l.age(max(s.WholeNanos, c.AddedNanos)) > lateAfter(c)
 	}
 	return l.age(c.State.BeganNanos()) > lateAfter(c)
 }
@@ -93,6 +95,8 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 		return message + ": no dfs-mirror runs", "start it, or run 'dfs setup mirror'"
 	case c.State.Error != "":
 		return message + ", and its last round has failed", fmt.Sprintf("'dfs %s list' says why", c.Noun())
+	case c.State.Base.Incomplete():
+		return message + ", but its last rounds were not whole", fmt.Sprintf("'dfs %s list' says why", c.Noun())
 	case c.State.Base.GetLate():
 		return message + ": it copies a mirror that is late", "run 'dfs mirror list' there"
 	}

@@ -17,6 +17,7 @@ import (
 	"dfs/internal/exclude"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/object"
 	"dfs/proto/mirrorpb"
 	"dfs/rpc"
 )
@@ -151,8 +152,12 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 	if out.Created = snapshotOf(c, made); err == nil { // only now have the mounts written back their last chmod
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c, out) })
 	}
-	if out.Created.Restoring = restoring; !restoring && err == nil {
-		out.Created.Restoring, err = l.restoringAround(ctx, c, f.path)
+	if restoring == "" && err == nil {
+		restoring, err = l.restoringAround(ctx, c, f.path)
+	}
+	out.Created.Restoring = restoring != ""
+	if below, inside := object.Below(f.path, restoring); inside && restoring != "" {
+		out.Created.RestoringAt = []byte(path.Join(".", below[:min(len(below), dfs.NameMax)]))
 	}
 	return out, cmp.Or(err, l.judgeMirrors(ctx, c, f, out))
 }

@@ -55,8 +55,8 @@ func endedRestores(v meta.View) (removals []meta.Entry, err error) {
 	return removals, err
 }
 
-// restoringAround reports whether a copy has all or a part of the target of an unfinished restore.
-func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top string) (found bool, err error) {
+// findRestore returns the path of an unfinished restore's target that matches; empty if there is none.
+func (l *Leader) findRestore(ctx context.Context, matches func(at string) bool) (found string, err error) {
 	err = l.group.ReadLong(ctx, func(v meta.View) error {
 		v = v.Within(0)
 		paths := delta.Paths(v, dfs.RootIno, ctx.Err)
@@ -65,11 +65,34 @@ func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top stri
 				return true, err
 			}
 			at, err := paths(dfs.Ino(e.Key))
-			found = at != "" && (copied(c, top, at) || contains(at, top))
-			return !found, err
+			if at != "" && matches(at) {
+				found = at
+			}
+			return found == "", err
 		})
 	})
 	return found, err
+}
+
+// restoringAround finds such a target of which a copy has all or a part.
+func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top string) (string, error) {
+	return l.findRestore(ctx, func(at string) bool { return copied(c, top, at) || contains(at, top) })
+}
+
+// refuseUnfinished fails with EBUSY for a folder at or below such a target. A limited mount cannot read the attribute.
+func (l *Leader) refuseUnfinished(ctx context.Context, folder dfs.Ino) error {
+	var top string
+	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
+		top, err = delta.Paths(v.Within(0), dfs.RootIno, ctx.Err)(folder)
+		return err
+	})
+	if err != nil || top == "" {
+		return err
+	}
+	if found, err := l.findRestore(ctx, func(at string) bool { return contains(at, top) }); found == "" {
+		return err
+	}
+	return dfs.EBUSY
 }
 
 // copied reports whether a path lies below the top of a copy, and is not excluded.

@@ -142,6 +142,9 @@ func (w *worker) writeBackup(ctx context.Context, r *round) error {
 	if behind := time.Duration(r.to.BehindNanos).Round(time.Second); behind > 0 {
 		tags = append(tags, restic.BehindTag+behind.String())
 	}
+	if !r.to.Incomplete() {
+		tags = append(tags, restic.WholeTag)
+	}
 	if r.to.Restoring {
 		tags = append(tags, restic.RestoringTag)
 	}

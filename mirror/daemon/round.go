@@ -337,6 +337,9 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
+	if !r.to.Incomplete() {
+		s.WholeNanos = r.began
+	}
 	if s.Patterns = nil; w.hasShortPatterns() {
 		s.Patterns = w.copy.Plan.Exclude
 	}
@@ -351,7 +354,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 		return err
 	}
 	if r.changed {
-		w.logger.Info("the round is whole", "files", s.Last.GetFiles(), "bytes", s.Last.GetBytes(), "took", time.Duration(w.now()-r.began).Round(time.Millisecond))
+		w.logger.Info("the round has ended", "whole", !r.to.Incomplete(), "files", s.Last.GetFiles(), "bytes", s.Last.GetBytes(), "took", time.Duration(w.now()-r.began).Round(time.Millisecond))
 	}
 	release := w.holding(0)
 	release.Advanced = true

@@ -120,10 +120,32 @@ func TestCloneNamesAnIncompleteRound(t *testing.T) {
 			}
 		}
 		source.write("other", 1)
-		check(source.fs.SetXattr(ctx, root, dfs.RootIno, workfolder.RestoringXattr, []byte("1"), 0))
-		must(source.fs.Ask(ctx, root, dfs.RootIno, must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: must(proto.Marshal(&mirrorpb.DeltaRequest{Restoring: true}))}}))))
+		source.markRestoring(t, dfs.RootIno)
 		clone(true)
 		check(source.fs.RemoveXattr(ctx, root, dfs.RootIno, workfolder.RestoringXattr))
 		clone(false) // although that round has nothing to copy
 	})
+}
+
+func TestIncompleteRoundsMakeACopyLate(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		source.markRestoring(t, dfs.Ino(source.top))
+		if at := target.now(id).Base.RestoringAt; string(at) != "." {
+			t.Errorf("the restore is said to be at %q", at)
+		}
+		c := target.await(id, "time to finish", func(c *mirrorpb.Copy) bool { return !c.Late })
+		c.Plan.EveryNanos, c.Plan.KeepAllNanos = int64(2*time.Minute), 0
+		must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: c.Kind, Folder: c.Folder, Plan: c.Plan}))
+		time.Sleep(11 * time.Minute)
+		target.await(id, "alarm", func(c *mirrorpb.Copy) bool { return c.Late && c.State.Failures == 0 })
+		check(source.fs.RemoveXattr(t.Context(), root, dfs.Ino(source.top), workfolder.RestoringXattr))
+		target.now(id)
+		target.await(id, "its end", func(c *mirrorpb.Copy) bool { return !c.Late })
+	})
+}
+
+func (s *testSite) markRestoring(t *testing.T, folder dfs.Ino) {
+	check(s.fs.SetXattr(t.Context(), root, folder, workfolder.RestoringXattr, []byte("1"), 0))
+	about := must(proto.Marshal(&mirrorpb.DeltaRequest{Restoring: true}))
+	must(s.fs.Ask(t.Context(), root, folder, must(proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}}))))
 }

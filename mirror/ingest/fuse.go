@@ -51,14 +51,15 @@ func (j *job) checkFUSE(dir *localFile) error {
 	case j.mounts.of(e.device).Type != "fuse.dfs":
 	case dfs.Ino(e.ID).InSnapshot():
 		return cli.Refusedf("a snapshot of dfs hides some folders and rights from programs: import a 'dfs clone' of it, or use 'dfs mirror'")
-	case inMirror(dir.fd):
+	case mountSays(dir.fd, &mirrorpb.DeltaRequest{InMirror: true}):
 		return cli.Refusedf("this is a mirror, whose files are half old and half new during each round: import a 'dfs clone' of its .dfs-snapshots/@latest")
 	}
 	return nil
 }
 
-func inMirror(fd int) bool {
-	question := questionOf(&mirrorpb.DeltaRequest{InMirror: true})
+// mountSays asks the leader behind a mount about a folder.
+func mountSays(fd int, req *mirrorpb.DeltaRequest) bool {
+	question := questionOf(req)
 	return errors.Is(again(func() error {
 		_, err := unix.Fgetxattr(fd, dfs.XattrAsk+base64.RawURLEncoding.EncodeToString(question), nil)
 		return err

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -76,7 +77,7 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 	return l.readAhead(ctx, folder.BlockBytes, func(ctx context.Context, emit func(*entry)) error {
 		l.walk(ctx, l.localTop(string(l.Source)), func(e *entry) {
 			if e.in == nil && e.err == nil { // the top is open, so its mounts stay from here on
-				if e.err = l.checkMounts(); markAbove(string(l.Source)) {
+				if e.err = l.checkMounts(); l.inUnfinished(e) && !slices.Contains(e.lacks, errRestoring) {
 					e.lacks = append(e.lacks, errRestoring)
 				}
 			}

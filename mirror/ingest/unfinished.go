@@ -91,6 +91,11 @@ func (j *job) keepMark(ctx context.Context, e *entry) error {
 	return nil
 }
 
+// inUnfinished is markAbove for the open top. A mount of dfs may hide the mark, so its leader is asked too.
+func (l *local) inUnfinished(top *entry) bool {
+	return markAbove(string(l.Source)) || l.mounts.of(top.device).Type == "fuse.dfs" && top.open != nil && mountSays(top.open.fd, &mirrorpb.DeltaRequest{Unfinished: true})
+}
+
 // markAbove reports whether a local folder lies within the target of an unfinished job.
 func markAbove(dir string) bool {
 	for dir, err := filepath.EvalSymlinks(dir); err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {

@@ -58,6 +58,9 @@ func (r *Repo) Backup(ctx context.Context, source tree.Source, o Options) (Snaps
 		return Snapshot{}, Stats{}, err
 	}
 	f := snapshotFile{Time: o.Time, Paths: []string{cmp.Or(o.Path, "/")}, Host: o.Host, Tags: o.Tags, Program: program}
+	if (&Snapshot{Tags: o.Tags}).Lacks() != "" && o.Host != "" {
+		f.Host += partialHost
+	}
 	if f.Time.IsZero() {
 		f.Time = time.Now()
 	}

@@ -37,7 +37,13 @@ const UnflushedTag = "dfs-unflushed"
 // RestoringTag marks a backup that has half the result of a restore or an import.
 const RestoringTag = "dfs-restoring"
 
-// Lacks says what these two tags mean for a backup; empty if it has neither.
+// WholeTag marks a backup that has neither of these tags, because restic can select only by a tag that is there.
+const WholeTag = "dfs-whole"
+
+// partialHost follows the stored host of a backup that lacks something. So restic forget never keeps it in place of a whole one.
+const partialHost = "-partial"
+
+// Lacks says what UnflushedTag and RestoringTag mean for a backup; empty if it has neither.
 func (s *Snapshot) Lacks() string {
 	if slices.Contains(s.Tags, RestoringTag) {
 		return "what an unfinished restore or import had yet to copy"
@@ -79,7 +85,11 @@ type snapshotFile struct {
 }
 
 func (f *snapshotFile) snapshot(id ID) Snapshot {
-	return Snapshot{ID: id, Time: f.Time, Path: cmp.Or(f.Paths...), Host: f.Host, Tags: slices.Clone(f.Tags), Original: f.Original}
+	host := f.Host
+	if strings.HasPrefix(host, "dfs-") {
+		host = strings.TrimSuffix(host, partialHost)
+	}
+	return Snapshot{ID: id, Time: f.Time, Path: cmp.Or(f.Paths...), Host: host, Tags: slices.Clone(f.Tags), Original: f.Original}
 }
 
 // Snapshots returns all snapshots, the oldest first, and loads only those that are new to it.

@@ -454,6 +454,7 @@ type DeltaRequest struct {
 	Published     bool                   `protobuf:"varint,11,opt,name=published,proto3" json:"published,omitempty"`                       // by root: no changes, but EBUSY if the top lies in a bucket whose policy admits guests
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
 	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore or an import
+	Unfinished    bool                   `protobuf:"varint,14,opt,name=unfinished,proto3" json:"unfinished,omitempty"`                     // by a mount: no changes, but EBUSY if the top is such a target, or lies in one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,6 +576,13 @@ func (x *DeltaRequest) GetRuled() bool {
 func (x *DeltaRequest) GetRestoring() bool {
 	if x != nil {
 		return x.Restoring
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
 	}
 	return false
 }
@@ -1195,6 +1203,7 @@ type Snapshot struct {
 	BehindNanos   int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"` // the folder is in a mirror, which had this age
 	Late          bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                  // and was late
 	Restoring     bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                        // it has half the result of a restore from a backup, or of an import
+	RestoringAt   []byte                 `protobuf:"bytes,8,opt,name=restoring_at,json=restoringAt,proto3" json:"restoring_at,omitempty"`  // the path of that target from the top, if it is not above
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1276,6 +1285,13 @@ func (x *Snapshot) GetRestoring() bool {
 		return x.Restoring
 	}
 	return false
+}
+
+func (x *Snapshot) GetRestoringAt() []byte {
+	if x != nil {
+		return x.RestoringAt
+	}
+	return nil
 }
 
 // Copy is also the value of an entry.
@@ -1764,14 +1780,15 @@ func (x *Orders) GetEdits() uint64 {
 type State struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Origin        *Origin                `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
-	Base          *Snapshot              `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`                                // of the source: the newest whole copy equals it
-	Snapshot      uint64                 `protobuf:"varint,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                       // of a mirror: that copy
-	Backup        string                 `protobuf:"bytes,4,opt,name=backup,proto3" json:"backup,omitempty"`                            // of a backup: that copy
-	Repository    string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`                    // its id
-	Excluded      []byte                 `protobuf:"bytes,6,opt,name=excluded,proto3" json:"excluded,omitempty"`                        // hash of the patterns of that copy
-	FreshNanos    int64                  `protobuf:"varint,7,opt,name=fresh_nanos,json=freshNanos,proto3" json:"fresh_nanos,omitempty"` // by this cluster's clock: when the source was last like that copy
-	Round         *Round                 `protobuf:"bytes,8,opt,name=round,proto3" json:"round,omitempty"`                              // that has not ended
-	Torn          bool                   `protobuf:"varint,9,opt,name=torn,proto3" json:"torn,omitempty"`                               // of a mirror: the live tree may differ from the snapshot
+	Base          *Snapshot              `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`                                 // of the source: the newest whole copy equals it
+	Snapshot      uint64                 `protobuf:"varint,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                        // of a mirror: that copy
+	Backup        string                 `protobuf:"bytes,4,opt,name=backup,proto3" json:"backup,omitempty"`                             // of a backup: that copy
+	Repository    string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`                     // its id
+	Excluded      []byte                 `protobuf:"bytes,6,opt,name=excluded,proto3" json:"excluded,omitempty"`                         // hash of the patterns of that copy
+	WholeNanos    int64                  `protobuf:"varint,38,opt,name=whole_nanos,json=wholeNanos,proto3" json:"whole_nanos,omitempty"` // when the last round began that lacked nothing
+	FreshNanos    int64                  `protobuf:"varint,7,opt,name=fresh_nanos,json=freshNanos,proto3" json:"fresh_nanos,omitempty"`  // by this cluster's clock: when the source was last like that copy
+	Round         *Round                 `protobuf:"bytes,8,opt,name=round,proto3" json:"round,omitempty"`                               // that has not ended
+	Torn          bool                   `protobuf:"varint,9,opt,name=torn,proto3" json:"torn,omitempty"`                                // of a mirror: the live tree may differ from the snapshot
 	Rejoining     bool                   `protobuf:"varint,10,opt,name=rejoining,proto3" json:"rejoining,omitempty"`
 	Tried         *Orders                `protobuf:"bytes,11,opt,name=tried,proto3" json:"tried,omitempty"`
 	Done          *Orders                `protobuf:"bytes,12,opt,name=done,proto3" json:"done,omitempty"`
@@ -1873,6 +1890,13 @@ func (x *State) GetExcluded() []byte {
 		return x.Excluded
 	}
 	return nil
+}
+
+func (x *State) GetWholeNanos() int64 {
+	if x != nil {
+		return x.WholeNanos
+	}
+	return 0
 }
 
 func (x *State) GetFreshNanos() int64 {
@@ -3879,7 +3903,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xfe\x02\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\x9e\x03\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3894,7 +3918,10 @@ const file_mirror_proto_rawDesc = "" +
 	" \x01(\v2\x17.dfs.mirror.v1.PatternsR\vfromExclude\x12\x1c\n" +
 	"\tpublished\x18\v \x01(\bR\tpublished\x12\x14\n" +
 	"\x05ruled\x18\f \x01(\bR\x05ruled\x12\x1c\n" +
-	"\trestoring\x18\r \x01(\bR\trestoring\"\x1e\n" +
+	"\trestoring\x18\r \x01(\bR\trestoring\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x0e \x01(\bR\n" +
+	"unfinished\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
@@ -3978,7 +4005,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06Origin\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x1a\n" +
-	"\brestores\x18\x03 \x01(\x04R\brestores\"\xca\x01\n" +
+	"\brestores\x18\x03 \x01(\x04R\brestores\"\xed\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
@@ -3987,7 +4014,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x05final\x18\x04 \x01(\bR\x05final\x12!\n" +
 	"\fbehind_nanos\x18\x05 \x01(\x03R\vbehindNanos\x12\x12\n" +
 	"\x04late\x18\x06 \x01(\bR\x04late\x12\x1c\n" +
-	"\trestoring\x18\a \x01(\bR\trestoring\"\x9f\a\n" +
+	"\trestoring\x18\a \x01(\bR\trestoring\x12!\n" +
+	"\frestoring_at\x18\b \x01(\fR\vrestoringAt\"\x9f\a\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
@@ -4058,7 +4086,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\x8d\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xae\n" +
 	"\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
@@ -4069,6 +4097,8 @@ const file_mirror_proto_rawDesc = "" +
 	"repository\x18\x05 \x01(\tR\n" +
 	"repository\x12\x1a\n" +
 	"\bexcluded\x18\x06 \x01(\fR\bexcluded\x12\x1f\n" +
+	"\vwhole_nanos\x18& \x01(\x03R\n" +
+	"wholeNanos\x12\x1f\n" +
 	"\vfresh_nanos\x18\a \x01(\x03R\n" +
 	"freshNanos\x12*\n" +
 	"\x05round\x18\b \x01(\v2\x14.dfs.mirror.v1.RoundR\x05round\x12\x12\n" +

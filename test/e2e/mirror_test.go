@@ -119,7 +119,7 @@ removed   remove
 END
 		dfs snapshot create two; dfs diff --root /site --since one --until two --ranges -o json | grep '"large".*8192,5'
 		dfs backup now site; dfs backup verify site; dfs status | grep '^backup  */site .* old'; test $(ls site/.dfs-snapshots | grep -c for-diff) = 0
-		restic --no-cache -r $V/site -p pw restore latest --target $V/out; same site $V/out
+		restic --no-cache -r $V/site -p pw restore latest --tag dfs-whole --target $V/out; same site $V/out
 		dfs backup restore $V/site restored --password-file pw -y; same site restored; dfs quota list | grep restored
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
 		`+failsWith("dfs backup restore $V/site restored --password-file pw --settings", "not confirmed")+`
@@ -295,6 +295,7 @@ func TestRestoreKnowsItsOriginalAfterAFailover(t *testing.T) {
 }
 
 func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
+	tool(t, "restic", "restic")
 	a, other := newHistory(t), newCluster(t, options{masters: 1})
 	b := history{other, t, other.mount(t).dir}
 	a.startMirror()
@@ -302,12 +303,14 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 	env := "V=" + t.TempDir() + "; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=$V/pw; "
 	a.run(0, env+`echo secret >$V/pw; mkdir -p top/d/s $V/other; head -c 3M /dev/urandom >top/d/s/f; dfs quota set top 1G
 		dfs backup add top/d $V/d; dfs backup add top/d/s $V/s; rm top/d/s/f; dfs quota set top 1M; `+failsWith("dfs backup restore $V/d top/d -y", "quota")+`
-		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s 2>$V/said; grep 'restore with --id' $V/said; dfs import $V/other top/d --allow-new-readers; dfs backup now top/d/s | grep 'half the result'
-		`+failsWith("dfs backup restore $V/s beside -y", "last whole one")+failsWith("dfs import top/d/s copy", "not finished")+`
-		export DFS_MASTERS=`+a.addrs[0]+`; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token`)
-	b.run(0, env+"dfs mirror add "+a.addrs[0]+" top --token-file $V/token; dfs snapshot list --path top | grep 'incomplete round'; "+
+		dfs quota set top 1G; dfs backup restore $V/d top/d -y --exclude /s 2>$V/said; grep 'restore with --id' $V/said; dfs import $V/other top/d --allow-new-readers; `+failsWith("dfs backup now top/d/s", "half the result")+`
+		restic --no-cache -r $V/s forget --keep-last 1; restic --no-cache -r $V/s ls latest --tag dfs-whole | grep -x /f
+		`+failsWith("dfs backup restore $V/s beside -y", "last whole one")+failsWith("dfs import top/d/s copy", "not finished"))
+	b.run(0, env+failsWith("dfs import "+a.mount(t, "path=/top/d/s").dir+" copy", "not finished"))
+	a.run(0, env+"export DFS_MASTERS="+a.addrs[0]+"; dfs auth require; dfs auth token --role mirror --path /top -o name >$V/token")
+	b.run(0, env+failsWith("dfs mirror add "+a.addrs[0]+" top --token-file $V/token", "from .d. in the source")+"dfs snapshot list --path top | grep 'incomplete round'; "+
 		failsWith("dfs clone top/.dfs-snapshots/@latest drill", "not finished")+"test -d drill/d; "+failsWith("dfs mirror promote top", "not finished"))
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
-	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+"dfs backup now top/d/s; "+
+	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+failsWith("dfs backup now top/d/s", "from .in. in")+
 		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))
 }

@@ -71,6 +71,8 @@ func (g *verbs) awaitRound(cmd *cobra.Command, ordered *mirrorpb.Copy) error {
 		err = fmt.Errorf("the round with %s has failed, and will be tried again: %s", c.Plan.Place, c.State.Error)
 	case c.Kind == mirrorpb.Copy_BACKUP && c.State.Differs != "":
 		err = errors.New("the round has ended, but may share damaged data with earlier backups until 'dfs backup verify' passes: " + mendRepository)
+	case c.State.Base.GetRestoring():
+		err = errors.New("the round has ended, but " + halfResult(c.State.Base))
 	case c.State.Base.GetUnflushed():
 		err = errors.New("the round has ended, but may lack the last changes of a mount that did not write back in time: see 'dfs status' at the source")
 	}

@@ -112,7 +112,7 @@ func viewOf(c *mirrorpb.Copy) copyView {
 	note(s.Versioned, "the copy has only the current objects of buckets with versions, and no locks")
 	note(s.Unheld != "", "not all folders have got their storage policies (see the log of dfs-mirror, and 'dfs policy set'), such as "+s.Unheld)
 	note(s.VerifyError != "", "the last verification has no result: "+s.VerifyError)
-	note(s.Base.GetRestoring(), "the copy has half the result of 'dfs backup restore' or 'dfs import': finish that, or remove the attribute trusted.dfs.restoring from its target")
+	note(s.Base.GetRestoring(), halfResult(s.Base))
 	note(s.Base.GetUnflushed(), "the copy may lack the last changes of a mount that did not write back in time")
 	note(len(s.Spared) > 0 && c.NeedsWorker(), "a round has replaced a quarter of the bytes; the snapshots before the first 20 and the last 20 such rounds stay until 'dfs mirror accept'")
 	return v
@@ -216,4 +216,12 @@ func (a Age) String() string {
 		age = fmt.Sprint(time.Duration(*a.Seconds)*time.Second, " old")
 	}
 	return fmt.Sprintf("%-9s %s (%s): %s", a.Kind, cli.Printable(a.Path), cli.Printable(a.Place), age)
+}
+
+func halfResult(s *mirrorpb.Snapshot) string {
+	target := "its target, which lies above the source or behind a mirror in it"
+	if at := s.GetRestoringAt(); len(at) > 0 {
+		target = fmt.Sprintf("%q in the source", at)
+	}
+	return "the copy has half the result of 'dfs backup restore' or 'dfs import': finish that, or remove the attribute trusted.dfs.restoring from " + target
 }
