@@ -6,17 +6,6 @@ import (
 	"dfs/meta/row"
 )
 
-// aclFlag returns the flag of inodes that have that list; 0 for another attribute.
-func aclFlag(name string) uint32 {
-	switch name {
-	case dfs.XattrAccessACL:
-		return dfs.FlagAccessACL
-	case dfs.XattrDefaultACL:
-		return dfs.FlagDefaultACL
-	}
-	return 0
-}
-
 // acl reads one of the inode's lists, nil when it has none.
 func (v View) acl(in *row.Inode, name string) (access.ACL, error) {
 	b, err := v.ACLBytes(in, name)
@@ -28,7 +17,7 @@ func (v View) acl(in *row.Inode, name string) (access.ACL, error) {
 
 // ACLBytes returns an ACL as it is stored; nil if the inode has none.
 func (v View) ACLBytes(in *row.Inode, name string) ([]byte, error) {
-	if in.Flags&aclFlag(name) == 0 {
+	if in.Flags&access.ACLFlag(name) == 0 {
 		return nil, nil
 	}
 	return readRow(v, row.XattrKey(in.Ino, name), row.DecodeXattr)

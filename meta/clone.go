@@ -275,7 +275,7 @@ func (c *cloner) copyXattrs(x *copied) error {
 			x.Xattrs, x.Xattr = true, name
 			return false, nil
 		}
-		if (root(&c.job.Cred) || aclFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser)) && (!foreign || x.in.IsFile() && name != dfs.XattrCapability) {
+		if (root(&c.job.Cred) || access.ACLFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser)) && (!foreign || x.in.IsFile() && name != dfs.XattrCapability) {
 			_, plain := row.CutBorn(b)
 			c.rows = append(c.rows, row.Keyed{K: row.XattrKey(x.in.Ino, name), Row: bytes.Clone(plain)})
 			x.in.XattrBytes += uint32(len(name)) + 1
@@ -414,6 +414,7 @@ func (c *cloner) write() (err error) {
 	}
 	for _, r := range c.rows {
 		put(r.K, r.Row)
+		err = cmp.Or(err, c.tx.listRestoring(r.K))
 	}
 	var list []row.Dentry
 	for i, n := range c.names {

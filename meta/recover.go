@@ -153,7 +153,7 @@ func (tx *tx) copyXattrs(old View, from, to *row.Inode) error {
 		return true, nil
 	})
 	for _, r := range rows {
-		err = cmp.Or(err, tx.t.Set(r.K, r.Row))
+		err = cmp.Or(err, tx.listRestoring(r.K), tx.t.Set(r.K, r.Row))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/access"
+	"dfs/internal/workfolder"
 	"dfs/meta/row"
 	"dfs/object"
 )
@@ -38,7 +39,7 @@ func (v View) checkXattr(in *row.Inode, cred *dfs.Cred, name string, mask uint32
 			return dfs.EPERM
 		}
 	default:
-		if aclFlag(name) == 0 || in.Type() == dfs.TypeLink {
+		if access.ACLFlag(name) == 0 || in.Type() == dfs.TypeLink {
 			return dfs.EOPNOTSUPP
 		}
 		if mask&MayWrite != 0 && !Owns(in, cred) {
@@ -75,7 +76,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.ENODATA
 	}
 	var list access.ACL
-	isACL := aclFlag(o.Name) != 0
+	isACL := access.ACLFlag(o.Name) != 0
 	if isACL {
 		if list, err = o.checkACL(in); err != nil {
 			return Reply{}, err
@@ -110,7 +111,7 @@ func XattrFlag(name string) uint32 {
 	if name == dfs.XattrCapability {
 		return dfs.FlagCapability
 	}
-	return aclFlag(name)
+	return access.ACLFlag(name)
 }
 
 // putXattr sets an extended attribute, as part of a change of the inode.
@@ -128,7 +129,15 @@ func (tx *tx) putXattr(in *row.Inode, name string, value []byte) error {
 		in.XattrBytes += uint32(len(name)) + 1
 	}
 	in.Flags |= XattrFlag(name)
-	return tx.t.Set(k, append(append(make([]byte, 0, 1+len(value)), row.Version), value...))
+	return cmp.Or(tx.listRestoring(k), tx.t.Set(k, append(append(make([]byte, 0, 1+len(value)), row.Version), value...)))
+}
+
+// listRestoring adds an inode to RestoringTable if a new row is that attribute. Each copy of half a restore must be found.
+func (tx *tx) listRestoring(k []byte) error {
+	if k[0] != row.KindXattr || string(k[9:]) != workfolder.RestoringXattr || tx.memo.level < TrustLevel {
+		return nil
+	}
+	return tx.putEntry(&Entry{Table: RestoringTable, Key: row.Number(k, 0), Revision: 1, Value: []byte{1}})
 }
 
 // dropXattr removes such an attribute, if it is there, as part of a change of the inode.
@@ -147,7 +156,7 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if !old && aclFlag(o.Name) != 0 {
+	if !old && access.ACLFlag(o.Name) != 0 {
 		return tx.attr(in), nil // as on Linux
 	}
 	switch marked := tx.hasMark(in, o.Name); {

@@ -139,3 +139,14 @@ func (a ACL) HandOver(file *dfs.Attr) ACL {
 	slices.SortFunc(next, func(x, y Entry) int { return cmp.Or(cmp.Compare(x.Tag, y.Tag), cmp.Compare(x.ID, y.ID)) })
 	return next
 }
+
+// ACLFlag returns the flag of inodes that have that list; 0 for another attribute.
+func ACLFlag(name string) uint32 {
+	switch name {
+	case dfs.XattrAccessACL:
+		return dfs.FlagAccessACL
+	case dfs.XattrDefaultACL:
+		return dfs.FlagDefaultACL
+	}
+	return 0
+}

@@ -18,7 +18,7 @@ import (
 // A round beside an unfinished 'dfs backup restore' copies half its result. The target's attribute says whether the restore has
 // ended, and an entry leads to that target from any copy above or below it. 'dfs import' counts as a restore here.
 
-// noteRestore follows the attribute.
+// noteRestore removes the entries of ended restores. It also makes one for an attribute from before meta.TrustLevel.
 func (l *Leader) noteRestore(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {
 	if cred.UID != 0 {
 		return dfs.EPERM
@@ -37,8 +37,11 @@ func (l *Leader) noteRestore(ctx context.Context, cred dfs.Cred, folder dfs.Ino)
 }
 
 func isRestoring(v meta.View, folder dfs.Ino) (bool, error) {
-	_, err := v.GetXattr(dfs.Cred{}, folder, workfolder.RestoringXattr)
-	return err == nil, meta.FailureOf(err)
+	a, err := v.GetAttr(folder)
+	if err == nil {
+		_, err = v.GetXattr(dfs.Cred{}, folder, workfolder.RestoringXattr)
+	}
+	return err == nil && a.IsDir(), meta.FailureOf(err)
 }
 
 // endedMax is how many entries of ended restores a new one removes.
