@@ -69,6 +69,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
 	} else if req.Published {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isPublished)
+	} else if req.Entrance {
+		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isEntrance)
 	} else if req.Ruled {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
 	} else if req.Restoring {

@@ -41,7 +41,15 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 	closed := func(f meta.Version) bool { return !gate(f).AdmitsAll(access.Exec) }
 	out.Closed, out.ClosedAbove = closed(top), slices.ContainsFunc(above, closed)
 	rootOnly := func(a dfs.Attr) bool { return a.Mode&0o011 == 0 && a.UID == 0 }
-	out.Private, out.PrivateAbove = rootOnly(top.Attr), slices.ContainsFunc(above, func(f meta.Version) bool { return rootOnly(f.Attr) })
+	out.Private, out.PrivateAbove = rootOnly(top.Attr), false
+	for _, f := range append(slices.Clip(above), top) {
+		if f.Ino != top.Ino && rootOnly(f.Attr) {
+			out.PrivateAbove = true
+		} else if out.PrivateAbove && c.Kind == mirrorpb.Copy_MIRROR {
+			entered, failure := isEntrance(v, f.Ino)
+			out.PrivateAbove, err = !entered, cmp.Or(err, failure)
+		}
+	}
 	if out.GatesAbove = ""; out.Private && out.Created != nil { // the copy gets the mode of that snapshot
 		then, failure := v.At(out.Created.Number).InodeRow(folder)
 		out.Private, err = then != nil && rootOnly(then.Attr), cmp.Or(err, meta.FailureOf(failure))
@@ -67,6 +75,23 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 		out.Published, err = hasGuests(v, folder, !c.State.GetRejoining()) // a rejoin ends the folder's own buckets
 	}
 	return err
+}
+
+// isEntrance reports whether a mount, an S3 key or a bucket begins at a folder. Their users pass no folder above it.
+func isEntrance(v meta.View, folder dfs.Ino) (bool, error) {
+	is, _, err := v.Area(folder)
+	if is {
+		is, err = certs.NeedBorder(v, folder)
+	}
+	if is || err != nil {
+		return is, err
+	}
+	at, pathErr := delta.Paths(v.Within(0), dfs.RootIno, func() error { return nil })(folder)
+	err = history.EachS3Root(v, func(r history.S3Root) error {
+		is = is || path.Clean("/"+r.Path) == at
+		return nil
+	})
+	return is, cmp.Or(pathErr, err)
 }
 
 // isPublished reports whether a folder overlaps a bucket whose policy admits guests. They act as its owner, often root, so

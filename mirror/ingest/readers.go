@@ -231,7 +231,7 @@ func closedAbove(dir string, mounts *mountTable) (owners []uint32) {
 // lookAbove decides whether the target must do the work of the closed folders above the source. It gets the owners of the
 // source's top, and of those folders.
 func (j *job) lookAbove(ctx context.Context, owner uint32, closedBy []uint32) {
-	j.standsIn = len(closedBy) > 0 && j.top.UID == 0 || len(j.Only) > 0 && len(j.missing) > 0
+	j.standsIn = len(closedBy) > 0 && j.top.UID == 0 || j.displaced && len(j.missing) > 0
 	j.private = len(closedBy) > 0 && !j.NewReaders && !j.isClosed(ctx, j.top, owner)
 	if j.top.UID == owner || !slices.ContainsFunc(closedBy, func(uid uint32) bool { return uid != owner }) {
 		j.keeper = owner
@@ -320,15 +320,20 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 }
 
 // isClosed reports whether a folder, or one above it, admits only root and one user. A group may have any members.
+// A folder above the root of a limited mount, an S3 key or a bucket does not count.
 func (j *job) isClosed(ctx context.Context, at dfs.Attr, user uint32) bool {
+	var below []dfs.Ino
 	for at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user {
 		parent, err := j.parentOf(ctx, at.Ino)
 		if err != nil || at.Ino == j.fs.Root() {
 			return false
 		}
-		at = parent
+		at, below = parent, append(below, at.Ino)
 	}
-	return true
+	return !slices.ContainsFunc(below, func(dir dfs.Ino) bool {
+		entered, err := j.leaderSays(ctx, dir, &mirrorpb.DeltaRequest{Entrance: true})
+		return entered || err != nil
+	})
 }
 
 // newReaderOf names somebody whom a file or folder keeps out, and its entry does not. Empty files have nothing to protect.

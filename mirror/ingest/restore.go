@@ -42,7 +42,8 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	if err := b.open(ctx); err != nil {
 		return Restored{}, err
 	}
-	if j.asks(b.goesBack(ctx)) {
+	goesBack := b.goesBack(ctx)
+	if j.asks(goesBack) {
 		return Restored{}, nil
 	}
 	if len(j.missing) == 0 && !j.NewReaders {
@@ -86,6 +87,9 @@ func Restore(ctx context.Context, fs *client.FS, spec transfer.Job, grants Grant
 	}
 	if resumed := hadFiles && !j.Settings; resumed && !j.NewReaders && (j.mixed || j.unsure.Load()) { // people have used the target meanwhile
 		b.settings, _ = settings.Disarm(b.settings)
+	} else if disarmed, buckets := settings.Disarm(b.settings); !goesBack && !j.NewReaders && len(buckets) > 0 {
+		b.settings = disarmed
+		j.note("only root can reach the target, so its buckets admit no guests: --settings --allow-new-readers sets their old policies")
 	}
 	return Restored{j.top.Ino, b.settings}, nil
 }
@@ -173,6 +177,8 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.findOriginal(ctx, top); err != nil {
 		return err
 	}
+	atHome := byDFS && len(b.missing) == 1 && len(b.way) == strings.Count(b.originalPath(), "/") && b.way[len(b.way)-1] == b.top.Ino
+	b.displaced = len(b.Only) > 0 && !atHome && !b.NewReaders
 	if err := b.refuseWrongDepth(ctx, top); err != nil {
 		return err
 	}

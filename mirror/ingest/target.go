@@ -67,7 +67,7 @@ func (j *job) claimTarget(ctx context.Context) (unlock func(), err error) {
 		if len(j.Password) > 0 && len(j.missing) > 1 { // a restore does not know whom the lost folder kept out
 			owner, mode = root, 0o700
 			j.note("created the folder %q above the target, for root only", j.missing[0])
-		} else if len(j.Only) > 0 || j.topless || (j.private || j.fromBucket() && len(j.Password) == 0) && len(j.missing) == 1 { // nor whom the folders above the source do, or a bucket
+		} else if j.displaced || j.topless || (j.private || j.fromBucket() && len(j.Password) == 0) && len(j.missing) == 1 { // nor whom the folders above the source do, or a bucket
 			mode = 0o700
 		}
 		j.madeTop = true

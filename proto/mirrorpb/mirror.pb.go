@@ -455,6 +455,7 @@ type DeltaRequest struct {
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
 	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore or an import
 	Unfinished    bool                   `protobuf:"varint,14,opt,name=unfinished,proto3" json:"unfinished,omitempty"`                     // by a mount: no changes, but EBUSY if the top is such a target, or lies in one
+	Entrance      bool                   `protobuf:"varint,15,opt,name=entrance,proto3" json:"entrance,omitempty"`                         // by root: no changes, but EBUSY if a mount, an S3 key or a bucket is limited to the top
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -583,6 +584,13 @@ func (x *DeltaRequest) GetRestoring() bool {
 func (x *DeltaRequest) GetUnfinished() bool {
 	if x != nil {
 		return x.Unfinished
+	}
+	return false
+}
+
+func (x *DeltaRequest) GetEntrance() bool {
+	if x != nil {
+		return x.Entrance
 	}
 	return false
 }
@@ -3903,7 +3911,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\x9e\x03\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xba\x03\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3921,7 +3929,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\trestoring\x18\r \x01(\bR\trestoring\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x0e \x01(\bR\n" +
-	"unfinished\"\x1e\n" +
+	"unfinished\x12\x1a\n" +
+	"\bentrance\x18\x0f \x01(\bR\bentrance\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +

@@ -38,6 +38,17 @@ func TestBackupRestoredInPlaceGetsNoNewReader(t *testing.T) {
 		test ! -e out/e/f; dfs backup restore $V/r out -y --allow-new-readers; test -e out/e/f`)
 }
 
+func TestFolderAboveATenantProtectsNoCopy(t *testing.T) {
+	h := newHistory(t)
+	h.startMirror()
+	h.run(0, "V="+t.TempDir()+`; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; echo secret >pw; mkdir -p hr/pay hr/ann tenants/mount tenants/key tenants/none
+		echo x | tee hr/pay/f hr/ann/f; chown -R 7:8 hr/ann; chmod 700 hr tenants; dfs s3 bucket add pay hr/pay; dfs backup add hr $V/r; dfs s3 bucket remove pay
+		dfs auth require; dfs auth token --path tenants/mount; dfs s3 key add bob --path tenants/key --user 7
+		for d in mount key none; do dfs import hr/pay tenants/$d/i; done; test "$(stat -c %a tenants/*/i | xargs)" = "700 700 755"
+		`+failsWith("dfs backup restore $V/r tenants/mount/r", "lost access since")+`dfs backup restore $V/r tenants/none/r 2>said; grep 'admit no guests' said
+		rm -r hr/ann; dfs backup restore $V/r hr/ann --only ann -y; test $(stat -c %u:%g:%a hr/ann) = 7:8:755`)
+}
+
 func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
 	h := newHistory(t)
 	h.startMirror()
@@ -313,4 +324,6 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
 	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+failsWith("dfs backup now top/d/s", "from .in. in")+
 		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))
+	b.run(0, env+"dfs snapshot create s; rm -r drill; dfs snapshot restore drill --at s -y; dfs clone top again; "+
+		"for d in top drill again; do "+failsWith("dfs backup add $d $V/of-$d", "half the result")+"done")
 }
