@@ -384,9 +384,9 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. Source and target both show this.
+          description: The newest whole snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed. The source shows this too, unless rounds still end.
           next: read the reason in 'dfs mirror list' at the target; if that follows no more, run 'dfs mirror remove' at the source
-          summary: The newest snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed
+          summary: The newest whole snapshot of a mirror is older than three of its intervals and ten minutes, or three rounds in a row have failed
       - alert: DfsMirrorDiffers
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MIRROR_DIFFERS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MIRROR_DIFFERS"}[1m]))) > 0
         for: 180s
