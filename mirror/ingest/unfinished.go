@@ -143,7 +143,7 @@ func (b *backup) refuseHalfResult(ctx context.Context) error {
 
 // checkWhole wants an id for a backup that is known to lack something. An older one may be the better choice.
 func (b *backup) checkWhole(ctx context.Context, all []restic.Snapshot) error {
-	if byImport(b.markAround(ctx)) { // the leader knows nothing of a mark that a mirror or a clone has copied
+	if byImport(b.markAround(ctx)) { // the leader knows nothing of a mark from before format level 13
 		b.snapshot.Tags = append(slices.Clip(b.snapshot.Tags), restic.RestoringTag)
 	}
 	lack := b.snapshot.Lacks()
