@@ -28,7 +28,7 @@ func TestGatewayExitsAndBackupsGoOnAfterARollbackOfAllServers(t *testing.T) {
 	serveS3(t, gateway)
 	must(t, clientOfS3(gateway).Put("box/new", []byte("new")))
 	h.dir = h.mount(t).dir
-	h.run(0, `dfs backup now box; dfs backup verify box; test "$(ls box)" = new`)
+	h.run(0, wholeRound("dfs backup now box")+`dfs backup verify box; test "$(ls box)" = new`)
 }
 
 func TestMirrorStopsWhenItsSourceIsRolledBack(t *testing.T) {
@@ -45,7 +45,13 @@ func TestMirrorStopsWhenItsSourceIsRolledBack(t *testing.T) {
 	must(t, eventually(time.Minute, "the question", func() error {
 		return b.try(0, failsWith("dfs mirror now site", "gone back to a state before"))
 	}))
-	b.run(0, "test -e site/new; dfs mirror accept site; dfs mirror now site; test ! -e site/new")
+	b.run(0, "test -e site/new; dfs mirror accept site; "+wholeRound("dfs mirror now site")+"test ! -e site/new")
+}
+
+// wholeRound repeats a round while a client that has ended without closing its session may still write back. A rollback
+// brings such sessions back, and they take 30 s to expire.
+func wholeRound(command string) string {
+	return "n=0; until " + command + " >said 2>&1; do grep 'did not write back' said || { cat said; exit 1; }; test $((n+=1)) -lt 90; sleep 1; done; "
 }
 
 const serverFolders = " master-1 chunk-1 chunk-2 chunk-3 "
