@@ -128,6 +128,9 @@ func patched(t *testing.T, base, want map[string]copied, list []*mirrorpb.Change
 				t.Fatalf("%s: %v has a hole", name, r)
 			}
 		}
+		for r := range slices.Chunk(c.Shared, 2) {
+			copy(tree[name].Bytes[r[0]:], base[path.Join(bases[len(bases)-1], path.Base(name))].Bytes[r[0]:r[1]])
+		}
 	}
 	return tree
 }

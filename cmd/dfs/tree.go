@@ -326,7 +326,7 @@ func (o *treeOrder) run(wait bool) error {
 	o.view.Job, o.view.State, o.view.Files, o.view.Error = j.Id, j.State, j.Done, j.Error
 	var lacks error
 	if reply.Incomplete {
-		lacks = errors.New("files of the clone may be short or missing: in that round of the mirror, a mount of the source had not written back, or a restore or import there was not finished. 'dfs snapshot list --path' shows the other rounds")
+		lacks = errors.New("files of the clone may be short or missing: a restore or import into its source was not finished, or that is a round of a mirror for which a mount had not written back. 'dfs snapshot list --path' shows other moments")
 	}
 	switch {
 	case j.State == meta.JobDone.String() && clone:

@@ -138,10 +138,10 @@ func spansOf(v meta.View, in *row.Inode, off, end uint64, most int) (list []span
 	return list, end, err
 }
 
-// addRanges adds the changed ranges of a file from an offset on. It returns where they go on; 0: they have ended. was may be nil.
+// addRanges adds the changed ranges of a file from an offset on. It returns where they go on; 0: they have ended. was and replaced may be nil.
 //
 // A byte is the same if both snapshots have its row, which the row's age tells, or if both have a hole there.
-func (w *walker) addRanges(c *mirrorpb.Change, was, in *row.Inode, off uint64) (next uint64, err error) {
+func (w *walker) addRanges(c *mirrorpb.Change, was, replaced, in *row.Inode, off uint64) (next uint64, err error) {
 	if was == nil || was.BodyOf() != in.BodyOf() { // a truncation has given all its rows away
 		was = &row.Inode{}
 	}
@@ -152,6 +152,9 @@ func (w *walker) addRanges(c *mirrorpb.Change, was, in *row.Inode, off uint64) (
 	}
 	if err == nil && was.Alloc > 0 {
 		old, end, err = spansOf(w.from, was, off, end, w.limits.Extents)
+	}
+	if err == nil && replaced != nil {
+		c.Shared, end, err = w.sharedRanges(replaced, in, off, end)
 	}
 	w.looked += (len(now) + len(old)) / 8
 	for err == nil && off < end {

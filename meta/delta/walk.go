@@ -253,12 +253,16 @@ func (w *walker) visit(f *folder, e *entry, below [][]byte, off uint64) error {
 		return w.folder(inner, below)
 	}
 	ranged := (w.req.Content || w.req.Ranges) && in.IsFile() && (was == nil || c.Differs&uint32(mirrorpb.Change_DATA) != 0)
+	var replaced *row.Inode
+	if ranged && was == nil {
+		replaced, err = w.replaced(e)
+	}
 	for err == nil {
 		if off > 0 {
 			c = &mirrorpb.Change{Kind: mirrorpb.Change_MORE}
 		}
 		if ranged {
-			off, err = w.addRanges(c, was, in, off)
+			off, err = w.addRanges(c, was, replaced, in, off)
 		}
 		if w.emit(c); err != nil || off == 0 || !ranged {
 			break

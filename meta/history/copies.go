@@ -26,6 +26,8 @@ type Copies interface {
 	Fenced(path string) string     // a read-only folder that overlaps a path; empty: none
 	// TornIn is mirrors.Leader.TornIn.
 	TornIn(v meta.View, s *meta.Snapshot, top dfs.Ino) (path string, around bool)
+	// HasHalfRestore is mirrors.Leader.HasHalfRestore.
+	HasHalfRestore(v meta.View, snapshot uint64, top dfs.Ino) (bool, error)
 }
 
 // MakeArea makes a folder an area that no hard link leaves.
@@ -122,10 +124,13 @@ func (k *Keeper) CheckWholeRound(v meta.View, snapshot uint64, top dfs.Ino) erro
 	}
 }
 
-// IsIncompleteRound reports whether a snapshot is a round of a mirror that may lack something. Without one it asks for an area of today.
-func (k *Keeper) IsIncompleteRound(ctx context.Context, snapshot uint64, area dfs.Ino) (is bool, _ error) {
-	err := k.group.Read(ctx, func(v meta.View) error {
-		if snapshot != 0 {
+// IsIncomplete reports whether a file or tree of an area is known to lack something: it overlaps half a restore, or is of such a
+// round of a mirror. Without a snapshot it asks for today.
+func (k *Keeper) IsIncomplete(ctx context.Context, snapshot uint64, area, top dfs.Ino) (is bool, _ error) {
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		if is, err = k.cfg.Copies().HasHalfRestore(v, snapshot, top); is || err != nil {
+			return err
+		} else if snapshot != 0 {
 			s, err := v.Snapshot(snapshot)
 			is = s.Unflushed && s.By == meta.MirrorAuthor
 			return meta.FailureOf(err)

@@ -69,8 +69,10 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.checkNotTorn(ctx, folder, 0, false) // a round may begin at any moment
 	} else if req.Published {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isPublished)
-	} else if req.Entrance {
-		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, isEntrance)
+	} else if b := req.Bypass; b != nil {
+		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, func(v meta.View, folder dfs.Ino) (bool, error) {
+			return isBypassed(v, dfs.Ino(b.Closed), folder, string(b.Missing))
+		})
 	} else if req.Ruled {
 		return &mirrorpb.DeltaReply{}, l.refuseIf(ctx, cred, folder, hasRules)
 	} else if req.Restoring {

@@ -77,8 +77,8 @@ func (l *Leader) Reasons() (list []*adminpb.HealthReason) {
 }
 
 func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
-	if message = " has no whole copy yet"; c.State.FreshNanos != 0 {
-		message = fmt.Sprintf(" is %v old", l.age(c.State.FreshNanos).Round(time.Second))
+	if message = " has no whole copy yet"; c.LastWholeNanos() != 0 {
+		message = fmt.Sprintf(" is %v old", l.age(c.LastWholeNanos()).Round(time.Second))
 	}
 	switch {
 	case l.restoredSince(c) && c.Fence != mirrorpb.Copy_OPEN:
@@ -96,7 +96,7 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 	case c.State.Error != "":
 		return message + ", and its last round has failed", fmt.Sprintf("'dfs %s list' says why", c.Noun())
 	case c.State.Base.Incomplete():
-		return message + ", but its last rounds were not whole", fmt.Sprintf("'dfs %s list' says why", c.Noun())
+		return message + ": its last rounds were not whole", fmt.Sprintf("'dfs %s list' says why", c.Noun())
 	case c.State.Base.GetLate():
 		return message + ": it copies a mirror that is late", "run 'dfs mirror list' there"
 	}
@@ -106,7 +106,7 @@ func (l *Leader) whyLate(c *mirrorpb.Copy) (message, next string) {
 // Ages lists the copies for the status. One that has never been whole counts from its definition.
 func (l *Leader) Ages() (list []*adminpb.CopyAge) {
 	for _, c := range l.all().sorted() {
-		if fresh := c.State.FreshNanos; c.Kind != mirrorpb.Copy_PROMOTED {
+		if fresh := c.LastWholeNanos(); c.Kind != mirrorpb.Copy_PROMOTED {
 			list = append(list, &adminpb.CopyAge{
 				Id: c.Id, Kind: strings.ToLower(c.Kind.String()), Path: c.Path, Place: c.Plan.Place, Whole: fresh != 0, AgeNanos: int64(max(l.age(cmp.Or(fresh, c.AddedNanos)), 0)),
 			})

@@ -42,13 +42,14 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 	out.Closed, out.ClosedAbove = closed(top), slices.ContainsFunc(above, closed)
 	rootOnly := func(a dfs.Attr) bool { return a.Mode&0o011 == 0 && a.UID == 0 }
 	out.Private, out.PrivateAbove = rootOnly(top.Attr), false
-	for _, f := range append(slices.Clip(above), top) {
-		if f.Ino != top.Ino && rootOnly(f.Attr) {
-			out.PrivateAbove = true
-		} else if out.PrivateAbove && c.Kind == mirrorpb.Copy_MIRROR {
-			entered, failure := isEntrance(v, f.Ino)
-			out.PrivateAbove, err = !entered, cmp.Or(err, failure)
+	for _, f := range slices.Backward(above) {
+		if out.PrivateAbove = rootOnly(f.Attr); !out.PrivateAbove {
+			continue
+		} else if c.Kind == mirrorpb.Copy_MIRROR {
+			bypassed, failure := isBypassed(v, f.Ino, folder, "")
+			out.PrivateAbove, err = !bypassed, cmp.Or(err, failure)
 		}
+		break
 	}
 	if out.GatesAbove = ""; out.Private && out.Created != nil { // the copy gets the mode of that snapshot
 		then, failure := v.At(out.Created.Number).InodeRow(folder)
@@ -77,21 +78,28 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 	return err
 }
 
-// isEntrance reports whether a mount, an S3 key or a bucket begins at a folder. Their users pass no folder above it.
-func isEntrance(v meta.View, folder dfs.Ino) (bool, error) {
-	is, _, err := v.Area(folder)
-	if is {
-		is, err = certs.NeedBorder(v, folder)
-	}
-	if is || err != nil {
+// isBypassed reports whether a mount, an S3 key or a bucket begins between a closed folder and a target below it. Their users
+// never pass that folder. The target is at the path missing below folder. A new one also fills the vacant paths below it.
+func isBypassed(v meta.View, closed, folder dfs.Ino, missing string) (is bool, _ error) {
+	v = v.Within(0)
+	if err := eachUpward(v, folder, func(in *row.Inode) (_ bool, err error) {
+		if in.Ino != closed && in.Area == in.Ino {
+			is, err = certs.NeedBorder(v, in.Ino)
+		}
+		return !is && in.Ino != closed, err
+	}); is || err != nil {
 		return is, err
 	}
-	at, pathErr := delta.Paths(v.Within(0), dfs.RootIno, func() error { return nil })(folder)
-	err = history.EachS3Root(v, func(r history.S3Root) error {
-		is = is || path.Clean("/"+r.Path) == at
+	paths := delta.Paths(v, dfs.RootIno, func() error { return nil })
+	gate, gateErr := paths(closed)
+	target, targetErr := paths(folder)
+	target = path.Join(target, missing)
+	err := history.EachS3Root(v, func(r history.S3Root) error {
+		at := path.Clean("/" + r.Path)
+		is = is || at != gate && contains(gate, at) && (contains(at, target) || missing != "" && contains(target, at))
 		return nil
 	})
-	return is, cmp.Or(pathErr, err)
+	return is, cmp.Or(gateErr, targetErr, err)
 }
 
 // isPublished reports whether a folder overlaps a bucket whose policy admits guests. They act as its owner, often root, so

@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/delta"
 	"dfs/meta/duty"
+	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/mirrorpb"
 )
@@ -58,8 +59,8 @@ func endedRestores(v meta.View) (removals []meta.Entry, err error) {
 	return removals, err
 }
 
-// findRestore returns the path of an unfinished restore's target that matches; empty if there is none.
-func (l *Leader) findRestore(ctx context.Context, matches func(at string) bool) (found string, err error) {
+// restoringAround returns the path of an unfinished restore's target of which a copy has all or a part; empty if there is none.
+func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top string) (found string, err error) {
 	err = l.group.ReadLong(ctx, func(v meta.View) error {
 		v = v.Within(0)
 		paths := delta.Paths(v, dfs.RootIno, ctx.Err)
@@ -68,7 +69,7 @@ func (l *Leader) findRestore(ctx context.Context, matches func(at string) bool) 
 				return true, err
 			}
 			at, err := paths(dfs.Ino(e.Key))
-			if at != "" && matches(at) {
+			if at != "" && (copied(c, top, at) || contains(at, top)) {
 				found = at
 			}
 			return found == "", err
@@ -77,25 +78,51 @@ func (l *Leader) findRestore(ctx context.Context, matches func(at string) bool) 
 	return found, err
 }
 
-// restoringAround finds such a target of which a copy has all or a part.
-func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top string) (string, error) {
-	return l.findRestore(ctx, func(at string) bool { return copied(c, top, at) || contains(at, top) })
+// HasHalfRestore reports whether a folder overlaps such a target, today or in a snapshot.
+func (*Leader) HasHalfRestore(v meta.View, snapshot uint64, top dfs.Ino) (bool, error) {
+	return overlapsRestore(v, snapshot, top, true)
+}
+
+// overlapsRestore looks for a target around a folder, and with below also in it.
+func overlapsRestore(v meta.View, snapshot uint64, folder dfs.Ino, below bool) (is bool, _ error) {
+	then := v.Within(0)
+	if snapshot != 0 {
+		then = then.At(snapshot)
+	}
+	err := eachUpward(then, folder, func(in *row.Inode) (_ bool, err error) {
+		is, err = isRestoring(then, in.Ino)
+		return !is, err
+	})
+	if is || err != nil || !below {
+		return is, err
+	}
+	err = v.EachEntry(meta.RestoringTable, 0, func(e meta.Entry) (bool, error) {
+		marked, err := isRestoring(then, dfs.Ino(e.Key))
+		if marked {
+			err = eachUpward(then, dfs.Ino(e.Key), func(in *row.Inode) (bool, error) { is = in.Ino == folder; return !is, nil })
+		}
+		return !is, err
+	})
+	return is, err
+}
+
+// eachUpward calls fn for a folder and those above it that the view has, until fn returns false.
+func eachUpward(v meta.View, folder dfs.Ino, fn func(*row.Inode) (bool, error)) error {
+	for seen := map[dfs.Ino]bool{0: true}; !seen[folder]; {
+		in, err := v.InodeRow(folder)
+		if in == nil || !in.IsDir() {
+			return meta.FailureOf(err)
+		} else if more, err := fn(in); !more || err != nil {
+			return err
+		}
+		seen[folder], folder = true, in.Parent
+	}
+	return nil
 }
 
 // refuseUnfinished fails with EBUSY for a folder at or below such a target. A limited mount cannot read the attribute.
 func (l *Leader) refuseUnfinished(ctx context.Context, folder dfs.Ino) error {
-	var top string
-	err := l.group.ReadLong(ctx, func(v meta.View) (err error) {
-		top, err = delta.Paths(v.Within(0), dfs.RootIno, ctx.Err)(folder)
-		return err
-	})
-	if err != nil || top == "" {
-		return err
-	}
-	if found, err := l.findRestore(ctx, func(at string) bool { return contains(at, top) }); found == "" {
-		return err
-	}
-	return dfs.EBUSY
+	return l.refuseIf(ctx, dfs.Cred{}, folder, func(v meta.View, folder dfs.Ino) (bool, error) { return overlapsRestore(v, 0, folder, false) })
 }
 
 // copied reports whether a path lies below the top of a copy, and is not excluded.

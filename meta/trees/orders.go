@@ -214,7 +214,7 @@ func (t *Jobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino,
 			if !source.InSnapshot() { // the job may have made its own by now
 				snapshot = 0
 			}
-			out.Incomplete, err = t.cfg.History.IsIncompleteRound(ctx, snapshot, j.From)
+			out.Incomplete, err = t.cfg.History.IsIncomplete(ctx, snapshot, j.From, source.Real())
 		}
 	}
 	if err != nil {

@@ -338,7 +338,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
 	if !r.to.Incomplete() {
-		s.WholeNanos = r.began
+		s.WholeNanos = s.FreshNanos
 	}
 	if s.Patterns = nil; w.hasShortPatterns() {
 		s.Patterns = w.copy.Plan.Exclude

@@ -138,6 +138,9 @@ func TestIncompleteRoundsMakeACopyLate(t *testing.T) {
 		must(call(t.Context(), target.site, mirrorpb.MirrorsClient.Add, &mirrorpb.AddRequest{Kind: c.Kind, Folder: c.Folder, Plan: c.Plan}))
 		time.Sleep(11 * time.Minute)
 		target.await(id, "alarm", func(c *mirrorpb.Copy) bool { return c.Late && c.State.Failures == 0 })
+		if age := time.Since(time.Unix(0, target.copies()[0].LastWholeNanos())); age < 11*time.Minute || age > time.Hour {
+			t.Errorf("the copy is said to be %v old", age)
+		}
 		check(source.fs.RemoveXattr(t.Context(), root, dfs.Ino(source.top), workfolder.RestoringXattr))
 		target.now(id)
 		target.await(id, "its end", func(c *mirrorpb.Copy) bool { return !c.Late })

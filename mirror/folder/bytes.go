@@ -116,7 +116,7 @@ func (p *patch) apply(ctx context.Context) error {
 	if p.w.Shrink {
 		return nil
 	}
-	for _, data := range p.r.Data {
+	for _, data := range without(p.r.Data, p.shareReplaced(ctx, from)) {
 		for off := p.share(ctx, max(data.Off, from), data.End); off < data.End; {
 			n := min(data.End-off, BlockBytes-off%BlockBytes)
 			err := p.copy(ctx, off, int(n))
@@ -149,6 +149,35 @@ func (p *patch) share(ctx context.Context, off, end int64) int64 {
 		p.size, p.changed = max(p.size, rest), true
 	}
 	return rest
+}
+
+// sharedMin is the shortest range that is worth a request to the leader.
+const sharedMin = 256 << 10
+
+// shareReplaced takes what it can of the record's Shared ranges from the base, from an offset on, and returns that.
+func (p *patch) shareReplaced(ctx context.Context, from int64) (taken []tree.Range) {
+	w := p.w
+	if len(p.r.Shared) == 0 || !w.based || w.dir.base == 0 || w.Shares != 0 || p.dry {
+		return nil
+	}
+	a, err := w.fs.Lookup(ctx, root, w.dir.base, p.r.Name)
+	if err != nil || !a.IsFile() {
+		return nil
+	}
+	old, err := w.fs.Open(ctx, root, a.Ino, uint32(os.O_RDONLY))
+	if err != nil {
+		return nil
+	}
+	defer old.Release()
+	for _, r := range p.r.Shared {
+		if r.Off = max(r.Off, from); r.End-r.Off < sharedMin {
+			continue
+		} else if r.End = shareRange(ctx, old, p.f, r.Off, r.End); r.End == r.Off { // such as between two policies
+			break
+		}
+		taken, p.size, p.changed = append(taken, r), max(p.size, r.End), true
+	}
+	return taken
 }
 
 func shareRange(ctx context.Context, from, to *client.File, off, end int64) int64 {

@@ -75,7 +75,7 @@ type job struct {
 	aside   []string // see noteAside: the paths without the escape
 	topless bool     // the source says nothing of its top
 
-	displaced     bool        // a part of a backup goes below another folder than its own
+	displaced     bool        // a part of a backup by restic, which does not record whom the folders above it kept out
 	standsIn      bool        // the owner of a private target is meant to differ, in place of the folders above the source
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
 	mixed         bool        // a name that the source lacks has stayed

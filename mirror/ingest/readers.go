@@ -322,18 +322,16 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 // isClosed reports whether a folder, or one above it, admits only root and one user. A group may have any members.
 // A folder above the root of a limited mount, an S3 key or a bucket does not count.
 func (j *job) isClosed(ctx context.Context, at dfs.Attr, user uint32) bool {
-	var below []dfs.Ino
+	folder := at.Ino
 	for at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user {
 		parent, err := j.parentOf(ctx, at.Ino)
 		if err != nil || at.Ino == j.fs.Root() {
 			return false
 		}
-		at, below = parent, append(below, at.Ino)
+		at = parent
 	}
-	return !slices.ContainsFunc(below, func(dir dfs.Ino) bool {
-		entered, err := j.leaderSays(ctx, dir, &mirrorpb.DeltaRequest{Entrance: true})
-		return entered || err != nil
-	})
+	bypassed, err := j.leaderSays(ctx, folder, &mirrorpb.DeltaRequest{Bypass: &mirrorpb.Bypass{Closed: uint64(at.Ino), Missing: []byte(path.Join(j.missing...))}})
+	return !bypassed && err == nil
 }
 
 // newReaderOf names somebody whom a file or folder keeps out, and its entry does not. Empty files have nothing to protect.

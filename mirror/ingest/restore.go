@@ -177,8 +177,7 @@ func (b *backup) open(ctx context.Context) error {
 	if err := b.findOriginal(ctx, top); err != nil {
 		return err
 	}
-	atHome := byDFS && len(b.missing) == 1 && len(b.way) == strings.Count(b.originalPath(), "/") && b.way[len(b.way)-1] == b.top.Ino
-	b.displaced = len(b.Only) > 0 && !atHome && !b.NewReaders
+	b.displaced = len(b.Only) > 0 && !byDFS && !b.NewReaders
 	if err := b.refuseWrongDepth(ctx, top); err != nil {
 		return err
 	}

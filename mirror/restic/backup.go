@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"sort"
 	"time"
@@ -169,6 +170,8 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 		if old, err = b.base.node(ctx, r.Base, n.Type); err != nil {
 			return err
 		}
+	} else if n.Type == typeFile && len(r.Shared) > 0 {
+		old = b.replaced(ctx, r.Name)
 	}
 	switch n.Type {
 	case typeDir:
@@ -183,6 +186,16 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 	}
 	b.stats.Files++
 	return b.put(n)
+}
+
+// replaced returns the file that the base has under a name of the entered folder; an empty one if it cannot tell.
+func (b *backup) replaced(ctx context.Context, name string) *node {
+	if in := &b.entered[len(b.entered)-1].record; in.InBase {
+		if old, err := b.base.node(ctx, path.Join(in.Base, name), typeFile); err == nil {
+			return old
+		}
+	}
+	return &node{}
 }
 
 var errOwnRepository = errors.New("this is a file of the backup's own repository, so each round would copy the last one: choose a repository outside of this cluster, or --exclude its folder")
@@ -280,7 +293,7 @@ func (b *backup) content(ctx context.Context, r *tree.Record, old *node) ([]ID, 
 		fresh := overlap(changed, off, off+size)
 		var id ID
 		switch {
-		case fresh == 0 && known && was.size() == size:
+		case (fresh == 0 || overlap(r.Shared, off, off+size) == size) && known && was.size() == size:
 			id = was.id
 		case overlap(r.Data, off, off+size) == 0 && (fresh == size || known && oldOff >= min(off+size, old.Size) && b.repo.isZero(was)):
 			if id = b.repo.zeroID(size); !b.packer.has(dataBlob, id) {

@@ -312,12 +312,12 @@ func addRanges(r *tree.Record, c *mirrorpb.Change) error {
 	if r == nil || r.Size < 0 {
 		return errImpossible
 	}
-	for list, numbers := range map[*[]tree.Range][]uint64{&r.Changed: c.Changed, &r.Data: c.Data} {
+	for list, numbers := range map[*[]tree.Range][]uint64{&r.Changed: c.Changed, &r.Data: c.Data, &r.Shared: c.Shared} {
 		for i := 1; i < len(numbers); i += 2 {
 			*list = append(*list, tree.Range{Off: int64(numbers[i-1]), End: int64(numbers[i])})
 		}
 	}
-	if len(r.Changed)+len(r.Data) > rangesMax {
+	if r.Shared = r.Shared[:min(len(r.Shared), rangesMax/2)]; len(r.Changed)+len(r.Data) > rangesMax {
 		return fmt.Errorf("%q has more than %d separate ranges to copy", r.Name, rangesMax/2)
 	}
 	return nil

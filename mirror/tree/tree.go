@@ -43,9 +43,10 @@ type Record struct {
 	SamePolicy bool // of a folder: the base had it at the same place, with the same policy
 	NewPolicy  bool // of a folder: the base had it with another policy
 
-	// Of a regular file. Both lists are sorted, disjoint, and within Size.
+	// Of a regular file. The lists are sorted, disjoint, and within Size.
 	Changed []Range // the bytes that may differ from the base, with all behind its old size; without InBase, it is not used
 	Data    []Range // those of the changed bytes that are no holes; without InBase, those of all bytes
+	Shared  []Range // without InBase: a hint at bytes that equal those of the file with this name in the base of its folder
 	Content Content // reads any part of the file, until the sink has returned
 
 	Settings []byte // of the top: quotas, schedules and buckets, which a sink keeps without reading them
@@ -143,7 +144,7 @@ func (r *Record) valid(depth int) bool {
 	case dfs.TypeDir:
 		return r.Kind == Enter && depth < DepthMax
 	case dfs.TypeFile:
-		return r.Kind == Put && r.Content != nil && within(r.Changed, r.Size) && within(r.Data, r.Size)
+		return r.Kind == Put && r.Content != nil && within(r.Changed, r.Size) && within(r.Data, r.Size) && within(r.Shared, r.Size)
 	}
 	return r.Kind == Put
 }

@@ -41,3 +41,11 @@ func (s *State) BeganNanos() int64 { return s.FreshNanos + s.Base.GetBehindNanos
 
 // Incomplete reports whether files may be short or missing in a snapshot.
 func (s *Snapshot) Incomplete() bool { return s.GetUnflushed() || s.GetRestoring() }
+
+// LastWholeNanos returns the moment of the newest round that lacks nothing; 0: there is none. A source knows only the last round.
+func (c *Copy) LastWholeNanos() int64 {
+	if c.NeedsWorker() && c.State.Base.Incomplete() {
+		return c.State.WholeNanos
+	}
+	return c.State.FreshNanos
+}

@@ -81,7 +81,7 @@ func (x Change_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Kind.Descriptor instead.
 func (Change_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{4, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{5, 0}
 }
 
 type Change_Origin int32
@@ -133,7 +133,7 @@ func (x Change_Origin) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Origin.Descriptor instead.
 func (Change_Origin) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{4, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{5, 1}
 }
 
 type Change_Part int32
@@ -200,7 +200,7 @@ func (x Change_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Change_Part.Descriptor instead.
 func (Change_Part) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{4, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{5, 2}
 }
 
 type Copy_Kind int32
@@ -255,7 +255,7 @@ func (x Copy_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Copy_Kind.Descriptor instead.
 func (Copy_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{9, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type Copy_Fence int32
@@ -304,7 +304,7 @@ func (x Copy_Fence) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Copy_Fence.Descriptor instead.
 func (Copy_Fence) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{9, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{10, 1}
 }
 
 // Question is what an error asks of the admin. An ACCEPT answers only that.
@@ -369,7 +369,7 @@ func (x State_Question) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use State_Question.Descriptor instead.
 func (State_Question) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{13, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{14, 0}
 }
 
 type ControlRequest_Verb int32
@@ -436,7 +436,7 @@ func (x ControlRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlRequest_Verb.Descriptor instead.
 func (ControlRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{27, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type DeltaRequest struct {
@@ -455,7 +455,7 @@ type DeltaRequest struct {
 	Ruled         bool                   `protobuf:"varint,12,opt,name=ruled,proto3" json:"ruled,omitempty"`                               // by root: no changes, but EBUSY if the top has a trash rule or an aging rule of its own
 	Restoring     bool                   `protobuf:"varint,13,opt,name=restoring,proto3" json:"restoring,omitempty"`                       // by root: no changes; the top has become the target of a restore or an import
 	Unfinished    bool                   `protobuf:"varint,14,opt,name=unfinished,proto3" json:"unfinished,omitempty"`                     // by a mount: no changes, but EBUSY if the top is such a target, or lies in one
-	Entrance      bool                   `protobuf:"varint,15,opt,name=entrance,proto3" json:"entrance,omitempty"`                         // by root: no changes, but EBUSY if a mount, an S3 key or a bucket is limited to the top
+	Bypass        *Bypass                `protobuf:"bytes,16,opt,name=bypass,proto3" json:"bypass,omitempty"`                              // by root: no changes, but EBUSY if a mount, an S3 key or a bucket gets around a closed folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,11 +588,63 @@ func (x *DeltaRequest) GetUnfinished() bool {
 	return false
 }
 
-func (x *DeltaRequest) GetEntrance() bool {
+func (x *DeltaRequest) GetBypass() *Bypass {
 	if x != nil {
-		return x.Entrance
+		return x.Bypass
 	}
-	return false
+	return nil
+}
+
+type Bypass struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Closed        uint64                 `protobuf:"varint,1,opt,name=closed,proto3" json:"closed,omitempty"`  // the top, or a folder above it
+	Missing       []byte                 `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"` // the path from the top to a target that does not exist yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bypass) Reset() {
+	*x = Bypass{}
+	mi := &file_mirror_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bypass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bypass) ProtoMessage() {}
+
+func (x *Bypass) ProtoReflect() protoreflect.Message {
+	mi := &file_mirror_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bypass.ProtoReflect.Descriptor instead.
+func (*Bypass) Descriptor() ([]byte, []int) {
+	return file_mirror_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Bypass) GetClosed() uint64 {
+	if x != nil {
+		return x.Closed
+	}
+	return 0
+}
+
+func (x *Bypass) GetMissing() []byte {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
 }
 
 type Patterns struct {
@@ -604,7 +656,7 @@ type Patterns struct {
 
 func (x *Patterns) Reset() {
 	*x = Patterns{}
-	mi := &file_mirror_proto_msgTypes[1]
+	mi := &file_mirror_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +668,7 @@ func (x *Patterns) String() string {
 func (*Patterns) ProtoMessage() {}
 
 func (x *Patterns) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[1]
+	mi := &file_mirror_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +681,7 @@ func (x *Patterns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Patterns.ProtoReflect.Descriptor instead.
 func (*Patterns) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{1}
+	return file_mirror_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Patterns) GetList() [][]byte {
@@ -650,7 +702,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_mirror_proto_msgTypes[2]
+	mi := &file_mirror_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +714,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[2]
+	mi := &file_mirror_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +727,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{2}
+	return file_mirror_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Cursor) GetNames() [][]byte {
@@ -705,7 +757,7 @@ type DeltaReply struct {
 
 func (x *DeltaReply) Reset() {
 	*x = DeltaReply{}
-	mi := &file_mirror_proto_msgTypes[3]
+	mi := &file_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +769,7 @@ func (x *DeltaReply) String() string {
 func (*DeltaReply) ProtoMessage() {}
 
 func (x *DeltaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[3]
+	mi := &file_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +782,7 @@ func (x *DeltaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeltaReply.ProtoReflect.Descriptor instead.
 func (*DeltaReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{3}
+	return file_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeltaReply) GetChanges() []*Change {
@@ -795,13 +847,14 @@ type Change struct {
 	Changed       []uint64               `protobuf:"varint,22,rep,packed,name=changed,proto3" json:"changed,omitempty"` // begin and end of each range that may differ
 	Data          []uint64               `protobuf:"varint,23,rep,packed,name=data,proto3" json:"data,omitempty"`       // the same for those parts of them that are no holes
 	Extents       []*Extent              `protobuf:"bytes,24,rep,name=extents,proto3" json:"extents,omitempty"`         // all of a small file, or none
+	Shared        []uint64               `protobuf:"varint,25,rep,packed,name=shared,proto3" json:"shared,omitempty"`   // of a NEW file: some ranges in which it equals the file that it replaces. They are in data too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_mirror_proto_msgTypes[4]
+	mi := &file_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +866,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[4]
+	mi := &file_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +879,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{4}
+	return file_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Change) GetKind() Change_Kind {
@@ -997,6 +1050,13 @@ func (x *Change) GetExtents() []*Extent {
 	return nil
 }
 
+func (x *Change) GetShared() []uint64 {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
 type Xattr struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1008,7 +1068,7 @@ type Xattr struct {
 
 func (x *Xattr) Reset() {
 	*x = Xattr{}
-	mi := &file_mirror_proto_msgTypes[5]
+	mi := &file_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1080,7 @@ func (x *Xattr) String() string {
 func (*Xattr) ProtoMessage() {}
 
 func (x *Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[5]
+	mi := &file_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1093,7 @@ func (x *Xattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Xattr.ProtoReflect.Descriptor instead.
 func (*Xattr) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{5}
+	return file_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Xattr) GetName() []byte {
@@ -1071,7 +1131,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_mirror_proto_msgTypes[6]
+	mi := &file_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1143,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[6]
+	mi := &file_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1156,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{6}
+	return file_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Extent) GetOff() uint64 {
@@ -1153,7 +1213,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_mirror_proto_msgTypes[7]
+	mi := &file_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1225,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[7]
+	mi := &file_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1238,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{7}
+	return file_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Origin) GetCluster() uint64 {
@@ -1218,7 +1278,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_mirror_proto_msgTypes[8]
+	mi := &file_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1290,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[8]
+	mi := &file_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1303,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{8}
+	return file_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -1333,7 +1393,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_mirror_proto_msgTypes[9]
+	mi := &file_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1405,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[9]
+	mi := &file_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1418,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{9}
+	return file_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Copy) GetId() uint64 {
@@ -1534,7 +1594,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_mirror_proto_msgTypes[10]
+	mi := &file_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1606,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[10]
+	mi := &file_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1619,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{10}
+	return file_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Plan) GetPlace() string {
@@ -1651,7 +1711,7 @@ type Secrets struct {
 
 func (x *Secrets) Reset() {
 	*x = Secrets{}
-	mi := &file_mirror_proto_msgTypes[11]
+	mi := &file_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +1723,7 @@ func (x *Secrets) String() string {
 func (*Secrets) ProtoMessage() {}
 
 func (x *Secrets) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[11]
+	mi := &file_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +1736,7 @@ func (x *Secrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secrets.ProtoReflect.Descriptor instead.
 func (*Secrets) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{11}
+	return file_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Secrets) GetPassword() []byte {
@@ -1721,7 +1781,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_mirror_proto_msgTypes[12]
+	mi := &file_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +1793,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[12]
+	mi := &file_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +1806,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{12}
+	return file_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Orders) GetRounds() uint64 {
@@ -1793,7 +1853,7 @@ type State struct {
 	Backup        string                 `protobuf:"bytes,4,opt,name=backup,proto3" json:"backup,omitempty"`                             // of a backup: that copy
 	Repository    string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`                     // its id
 	Excluded      []byte                 `protobuf:"bytes,6,opt,name=excluded,proto3" json:"excluded,omitempty"`                         // hash of the patterns of that copy
-	WholeNanos    int64                  `protobuf:"varint,38,opt,name=whole_nanos,json=wholeNanos,proto3" json:"whole_nanos,omitempty"` // when the last round began that lacked nothing
+	WholeNanos    int64                  `protobuf:"varint,38,opt,name=whole_nanos,json=wholeNanos,proto3" json:"whole_nanos,omitempty"` // fresh_nanos of the last round that lacked nothing
 	FreshNanos    int64                  `protobuf:"varint,7,opt,name=fresh_nanos,json=freshNanos,proto3" json:"fresh_nanos,omitempty"`  // by this cluster's clock: when the source was last like that copy
 	Round         *Round                 `protobuf:"bytes,8,opt,name=round,proto3" json:"round,omitempty"`                               // that has not ended
 	Torn          bool                   `protobuf:"varint,9,opt,name=torn,proto3" json:"torn,omitempty"`                                // of a mirror: the live tree may differ from the snapshot
@@ -1830,7 +1890,7 @@ type State struct {
 
 func (x *State) Reset() {
 	*x = State{}
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1842,7 +1902,7 @@ func (x *State) String() string {
 func (*State) ProtoMessage() {}
 
 func (x *State) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[13]
+	mi := &file_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1855,7 +1915,7 @@ func (x *State) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use State.ProtoReflect.Descriptor instead.
 func (*State) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{13}
+	return file_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *State) GetOrigin() *Origin {
@@ -2128,7 +2188,7 @@ type Pair struct {
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2200,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[14]
+	mi := &file_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2213,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{14}
+	return file_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Pair) GetSource() uint64 {
@@ -2185,7 +2245,7 @@ type Round struct {
 
 func (x *Round) Reset() {
 	*x = Round{}
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2257,7 @@ func (x *Round) String() string {
 func (*Round) ProtoMessage() {}
 
 func (x *Round) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[15]
+	mi := &file_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2270,7 @@ func (x *Round) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Round.ProtoReflect.Descriptor instead.
 func (*Round) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{15}
+	return file_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Round) GetTo() *Snapshot {
@@ -2276,7 +2336,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2348,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[16]
+	mi := &file_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2361,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{16}
+	return file_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Progress) GetStep() string {
@@ -2368,7 +2428,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2440,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[17]
+	mi := &file_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2453,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{17}
+	return file_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HoldRequest) GetCopy() uint64 {
@@ -2504,7 +2564,7 @@ type GrantsRequest struct {
 
 func (x *GrantsRequest) Reset() {
 	*x = GrantsRequest{}
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2576,7 @@ func (x *GrantsRequest) String() string {
 func (*GrantsRequest) ProtoMessage() {}
 
 func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[18]
+	mi := &file_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2589,7 @@ func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
 func (*GrantsRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{18}
+	return file_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GrantsRequest) GetTop() uint64 {
@@ -2559,7 +2619,7 @@ type GrantsReply struct {
 
 func (x *GrantsReply) Reset() {
 	*x = GrantsReply{}
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2631,7 @@ func (x *GrantsReply) String() string {
 func (*GrantsReply) ProtoMessage() {}
 
 func (x *GrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[19]
+	mi := &file_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2644,7 @@ func (x *GrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsReply.ProtoReflect.Descriptor instead.
 func (*GrantsReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{19}
+	return file_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GrantsReply) GetFolders() []uint64 {
@@ -2634,7 +2694,7 @@ type InheritRequest struct {
 
 func (x *InheritRequest) Reset() {
 	*x = InheritRequest{}
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2706,7 @@ func (x *InheritRequest) String() string {
 func (*InheritRequest) ProtoMessage() {}
 
 func (x *InheritRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[20]
+	mi := &file_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2719,7 @@ func (x *InheritRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritRequest.ProtoReflect.Descriptor instead.
 func (*InheritRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{20}
+	return file_mirror_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InheritRequest) GetFolder() uint64 {
@@ -2698,7 +2758,7 @@ type InheritReply struct {
 
 func (x *InheritReply) Reset() {
 	*x = InheritReply{}
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2770,7 @@ func (x *InheritReply) String() string {
 func (*InheritReply) ProtoMessage() {}
 
 func (x *InheritReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[21]
+	mi := &file_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2783,7 @@ func (x *InheritReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritReply.ProtoReflect.Descriptor instead.
 func (*InheritReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{21}
+	return file_mirror_proto_rawDescGZIP(), []int{22}
 }
 
 type HoldReply struct {
@@ -2749,7 +2809,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2821,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[22]
+	mi := &file_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2834,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{22}
+	return file_mirror_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HoldReply) GetOrigin() *Origin {
@@ -2904,7 +2964,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +2976,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[23]
+	mi := &file_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +2989,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23}
+	return file_mirror_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Settings) GetQuotas() []*Settings_Quota {
@@ -3033,7 +3093,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3105,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[24]
+	mi := &file_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3118,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{24}
+	return file_mirror_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRequest) GetAfter() uint64 {
@@ -3087,7 +3147,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3159,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[25]
+	mi := &file_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3172,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{25}
+	return file_mirror_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListReply) GetCopies() []*Copy {
@@ -3156,7 +3216,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3168,7 +3228,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[26]
+	mi := &file_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3181,7 +3241,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{26}
+	return file_mirror_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddRequest) GetKind() Copy_Kind {
@@ -3231,7 +3291,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3303,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[27]
+	mi := &file_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3316,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{27}
+	return file_mirror_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ControlRequest) GetCopy() uint64 {
@@ -3297,7 +3357,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3369,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[28]
+	mi := &file_mirror_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3382,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{28}
+	return file_mirror_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClaimRequest) GetCopy() uint64 {
@@ -3350,7 +3410,7 @@ type ClaimReply struct {
 
 func (x *ClaimReply) Reset() {
 	*x = ClaimReply{}
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3422,7 @@ func (x *ClaimReply) String() string {
 func (*ClaimReply) ProtoMessage() {}
 
 func (x *ClaimReply) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[29]
+	mi := &file_mirror_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3435,7 @@ func (x *ClaimReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimReply.ProtoReflect.Descriptor instead.
 func (*ClaimReply) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{29}
+	return file_mirror_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClaimReply) GetCopy() *Copy {
@@ -3416,7 +3476,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3428,7 +3488,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[30]
+	mi := &file_mirror_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3441,7 +3501,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{30}
+	return file_mirror_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReportRequest) GetCopy() uint64 {
@@ -3523,7 +3583,7 @@ type Settings_Quota struct {
 
 func (x *Settings_Quota) Reset() {
 	*x = Settings_Quota{}
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3595,7 @@ func (x *Settings_Quota) String() string {
 func (*Settings_Quota) ProtoMessage() {}
 
 func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[32]
+	mi := &file_mirror_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3608,7 @@ func (x *Settings_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Quota.ProtoReflect.Descriptor instead.
 func (*Settings_Quota) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 0}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *Settings_Quota) GetKind() uint32 {
@@ -3618,7 +3678,7 @@ type Settings_Trash struct {
 
 func (x *Settings_Trash) Reset() {
 	*x = Settings_Trash{}
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3690,7 @@ func (x *Settings_Trash) String() string {
 func (*Settings_Trash) ProtoMessage() {}
 
 func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[33]
+	mi := &file_mirror_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3703,7 @@ func (x *Settings_Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Trash.ProtoReflect.Descriptor instead.
 func (*Settings_Trash) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 1}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 1}
 }
 
 func (x *Settings_Trash) GetPath() []byte {
@@ -3680,7 +3740,7 @@ type Settings_Schedule struct {
 
 func (x *Settings_Schedule) Reset() {
 	*x = Settings_Schedule{}
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +3752,7 @@ func (x *Settings_Schedule) String() string {
 func (*Settings_Schedule) ProtoMessage() {}
 
 func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[34]
+	mi := &file_mirror_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +3765,7 @@ func (x *Settings_Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Schedule.ProtoReflect.Descriptor instead.
 func (*Settings_Schedule) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 2}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 2}
 }
 
 func (x *Settings_Schedule) GetPath() []byte {
@@ -3753,7 +3813,7 @@ type Settings_HistoryLimit struct {
 
 func (x *Settings_HistoryLimit) Reset() {
 	*x = Settings_HistoryLimit{}
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3825,7 @@ func (x *Settings_HistoryLimit) String() string {
 func (*Settings_HistoryLimit) ProtoMessage() {}
 
 func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[35]
+	mi := &file_mirror_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3838,7 @@ func (x *Settings_HistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_HistoryLimit.ProtoReflect.Descriptor instead.
 func (*Settings_HistoryLimit) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 3}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 3}
 }
 
 func (x *Settings_HistoryLimit) GetPath() []byte {
@@ -3805,7 +3865,7 @@ type Settings_Bucket struct {
 
 func (x *Settings_Bucket) Reset() {
 	*x = Settings_Bucket{}
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +3877,7 @@ func (x *Settings_Bucket) String() string {
 func (*Settings_Bucket) ProtoMessage() {}
 
 func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[36]
+	mi := &file_mirror_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +3890,7 @@ func (x *Settings_Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Bucket.ProtoReflect.Descriptor instead.
 func (*Settings_Bucket) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 4}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 4}
 }
 
 func (x *Settings_Bucket) GetPath() []byte {
@@ -3858,7 +3918,7 @@ type Settings_Aging struct {
 
 func (x *Settings_Aging) Reset() {
 	*x = Settings_Aging{}
-	mi := &file_mirror_proto_msgTypes[37]
+	mi := &file_mirror_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +3930,7 @@ func (x *Settings_Aging) String() string {
 func (*Settings_Aging) ProtoMessage() {}
 
 func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
-	mi := &file_mirror_proto_msgTypes[37]
+	mi := &file_mirror_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +3943,7 @@ func (x *Settings_Aging) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings_Aging.ProtoReflect.Descriptor instead.
 func (*Settings_Aging) Descriptor() ([]byte, []int) {
-	return file_mirror_proto_rawDescGZIP(), []int{23, 5}
+	return file_mirror_proto_rawDescGZIP(), []int{24, 5}
 }
 
 func (x *Settings_Aging) GetPath() []byte {
@@ -3911,7 +3971,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xba\x03\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\xd3\x03\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -3929,8 +3989,11 @@ const file_mirror_proto_rawDesc = "" +
 	"\trestoring\x18\r \x01(\bR\trestoring\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x0e \x01(\bR\n" +
-	"unfinished\x12\x1a\n" +
-	"\bentrance\x18\x0f \x01(\bR\bentrance\"\x1e\n" +
+	"unfinished\x12-\n" +
+	"\x06bypass\x18\x10 \x01(\v2\x15.dfs.mirror.v1.BypassR\x06bypassJ\x04\b\x0f\x10\x10\":\n" +
+	"\x06Bypass\x12\x16\n" +
+	"\x06closed\x18\x01 \x01(\x04R\x06closed\x12\x18\n" +
+	"\amissing\x18\x02 \x01(\fR\amissing\"\x1e\n" +
 	"\bPatterns\x12\x12\n" +
 	"\x04list\x18\x01 \x03(\fR\x04list\"0\n" +
 	"\x06Cursor\x12\x14\n" +
@@ -3942,7 +4005,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x04next\x18\x02 \x01(\v2\x15.dfs.mirror.v1.CursorR\x04next\x12\x16\n" +
 	"\x06purges\x18\x03 \x01(\x04R\x06purges\x12\x14\n" +
 	"\x05shown\x18\x04 \x01(\x04R\x05shown\x12\x1a\n" +
-	"\breplaced\x18\x05 \x01(\bR\breplaced\"\xa1\a\n" +
+	"\breplaced\x18\x05 \x01(\bR\breplaced\"\xb9\a\n" +
 	"\x06Change\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.dfs.mirror.v1.Change.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +
@@ -3970,7 +4033,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06xattrs\x18\x15 \x03(\v2\x14.dfs.mirror.v1.XattrR\x06xattrs\x12\x18\n" +
 	"\achanged\x18\x16 \x03(\x04R\achanged\x12\x12\n" +
 	"\x04data\x18\x17 \x03(\x04R\x04data\x12/\n" +
-	"\aextents\x18\x18 \x03(\v2\x15.dfs.mirror.v1.ExtentR\aextents\"R\n" +
+	"\aextents\x18\x18 \x03(\v2\x15.dfs.mirror.v1.ExtentR\aextents\x12\x16\n" +
+	"\x06shared\x18\x19 \x03(\x04R\x06shared\"R\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04NONE\x10\x00\x12\t\n" +
 	"\x05ENTER\x10\x01\x12\t\n" +
@@ -4361,7 +4425,7 @@ func file_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_mirror_proto_goTypes = []any{
 	(Change_Kind)(0),              // 0: dfs.mirror.v1.Change.Kind
 	(Change_Origin)(0),            // 1: dfs.mirror.v1.Change.Origin
@@ -4371,116 +4435,118 @@ var file_mirror_proto_goTypes = []any{
 	(State_Question)(0),           // 5: dfs.mirror.v1.State.Question
 	(ControlRequest_Verb)(0),      // 6: dfs.mirror.v1.ControlRequest.Verb
 	(*DeltaRequest)(nil),          // 7: dfs.mirror.v1.DeltaRequest
-	(*Patterns)(nil),              // 8: dfs.mirror.v1.Patterns
-	(*Cursor)(nil),                // 9: dfs.mirror.v1.Cursor
-	(*DeltaReply)(nil),            // 10: dfs.mirror.v1.DeltaReply
-	(*Change)(nil),                // 11: dfs.mirror.v1.Change
-	(*Xattr)(nil),                 // 12: dfs.mirror.v1.Xattr
-	(*Extent)(nil),                // 13: dfs.mirror.v1.Extent
-	(*Origin)(nil),                // 14: dfs.mirror.v1.Origin
-	(*Snapshot)(nil),              // 15: dfs.mirror.v1.Snapshot
-	(*Copy)(nil),                  // 16: dfs.mirror.v1.Copy
-	(*Plan)(nil),                  // 17: dfs.mirror.v1.Plan
-	(*Secrets)(nil),               // 18: dfs.mirror.v1.Secrets
-	(*Orders)(nil),                // 19: dfs.mirror.v1.Orders
-	(*State)(nil),                 // 20: dfs.mirror.v1.State
-	(*Pair)(nil),                  // 21: dfs.mirror.v1.Pair
-	(*Round)(nil),                 // 22: dfs.mirror.v1.Round
-	(*Progress)(nil),              // 23: dfs.mirror.v1.Progress
-	(*HoldRequest)(nil),           // 24: dfs.mirror.v1.HoldRequest
-	(*GrantsRequest)(nil),         // 25: dfs.mirror.v1.GrantsRequest
-	(*GrantsReply)(nil),           // 26: dfs.mirror.v1.GrantsReply
-	(*InheritRequest)(nil),        // 27: dfs.mirror.v1.InheritRequest
-	(*InheritReply)(nil),          // 28: dfs.mirror.v1.InheritReply
-	(*HoldReply)(nil),             // 29: dfs.mirror.v1.HoldReply
-	(*Settings)(nil),              // 30: dfs.mirror.v1.Settings
-	(*ListRequest)(nil),           // 31: dfs.mirror.v1.ListRequest
-	(*ListReply)(nil),             // 32: dfs.mirror.v1.ListReply
-	(*AddRequest)(nil),            // 33: dfs.mirror.v1.AddRequest
-	(*ControlRequest)(nil),        // 34: dfs.mirror.v1.ControlRequest
-	(*ClaimRequest)(nil),          // 35: dfs.mirror.v1.ClaimRequest
-	(*ClaimReply)(nil),            // 36: dfs.mirror.v1.ClaimReply
-	(*ReportRequest)(nil),         // 37: dfs.mirror.v1.ReportRequest
-	nil,                           // 38: dfs.mirror.v1.Copy.SealedEntry
-	(*Settings_Quota)(nil),        // 39: dfs.mirror.v1.Settings.Quota
-	(*Settings_Trash)(nil),        // 40: dfs.mirror.v1.Settings.Trash
-	(*Settings_Schedule)(nil),     // 41: dfs.mirror.v1.Settings.Schedule
-	(*Settings_HistoryLimit)(nil), // 42: dfs.mirror.v1.Settings.HistoryLimit
-	(*Settings_Bucket)(nil),       // 43: dfs.mirror.v1.Settings.Bucket
-	(*Settings_Aging)(nil),        // 44: dfs.mirror.v1.Settings.Aging
+	(*Bypass)(nil),                // 8: dfs.mirror.v1.Bypass
+	(*Patterns)(nil),              // 9: dfs.mirror.v1.Patterns
+	(*Cursor)(nil),                // 10: dfs.mirror.v1.Cursor
+	(*DeltaReply)(nil),            // 11: dfs.mirror.v1.DeltaReply
+	(*Change)(nil),                // 12: dfs.mirror.v1.Change
+	(*Xattr)(nil),                 // 13: dfs.mirror.v1.Xattr
+	(*Extent)(nil),                // 14: dfs.mirror.v1.Extent
+	(*Origin)(nil),                // 15: dfs.mirror.v1.Origin
+	(*Snapshot)(nil),              // 16: dfs.mirror.v1.Snapshot
+	(*Copy)(nil),                  // 17: dfs.mirror.v1.Copy
+	(*Plan)(nil),                  // 18: dfs.mirror.v1.Plan
+	(*Secrets)(nil),               // 19: dfs.mirror.v1.Secrets
+	(*Orders)(nil),                // 20: dfs.mirror.v1.Orders
+	(*State)(nil),                 // 21: dfs.mirror.v1.State
+	(*Pair)(nil),                  // 22: dfs.mirror.v1.Pair
+	(*Round)(nil),                 // 23: dfs.mirror.v1.Round
+	(*Progress)(nil),              // 24: dfs.mirror.v1.Progress
+	(*HoldRequest)(nil),           // 25: dfs.mirror.v1.HoldRequest
+	(*GrantsRequest)(nil),         // 26: dfs.mirror.v1.GrantsRequest
+	(*GrantsReply)(nil),           // 27: dfs.mirror.v1.GrantsReply
+	(*InheritRequest)(nil),        // 28: dfs.mirror.v1.InheritRequest
+	(*InheritReply)(nil),          // 29: dfs.mirror.v1.InheritReply
+	(*HoldReply)(nil),             // 30: dfs.mirror.v1.HoldReply
+	(*Settings)(nil),              // 31: dfs.mirror.v1.Settings
+	(*ListRequest)(nil),           // 32: dfs.mirror.v1.ListRequest
+	(*ListReply)(nil),             // 33: dfs.mirror.v1.ListReply
+	(*AddRequest)(nil),            // 34: dfs.mirror.v1.AddRequest
+	(*ControlRequest)(nil),        // 35: dfs.mirror.v1.ControlRequest
+	(*ClaimRequest)(nil),          // 36: dfs.mirror.v1.ClaimRequest
+	(*ClaimReply)(nil),            // 37: dfs.mirror.v1.ClaimReply
+	(*ReportRequest)(nil),         // 38: dfs.mirror.v1.ReportRequest
+	nil,                           // 39: dfs.mirror.v1.Copy.SealedEntry
+	(*Settings_Quota)(nil),        // 40: dfs.mirror.v1.Settings.Quota
+	(*Settings_Trash)(nil),        // 41: dfs.mirror.v1.Settings.Trash
+	(*Settings_Schedule)(nil),     // 42: dfs.mirror.v1.Settings.Schedule
+	(*Settings_HistoryLimit)(nil), // 43: dfs.mirror.v1.Settings.HistoryLimit
+	(*Settings_Bucket)(nil),       // 44: dfs.mirror.v1.Settings.Bucket
+	(*Settings_Aging)(nil),        // 45: dfs.mirror.v1.Settings.Aging
 }
 var file_mirror_proto_depIdxs = []int32{
-	9,  // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
-	8,  // 1: dfs.mirror.v1.DeltaRequest.from_exclude:type_name -> dfs.mirror.v1.Patterns
-	11, // 2: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
-	9,  // 3: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
-	0,  // 4: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
-	1,  // 5: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
-	12, // 6: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
-	13, // 7: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
-	3,  // 8: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	17, // 9: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
-	4,  // 10: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
-	19, // 11: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
-	20, // 12: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
-	38, // 13: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
-	23, // 14: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
-	14, // 15: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
-	14, // 16: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
-	15, // 17: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
-	22, // 18: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
-	19, // 19: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
-	19, // 20: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
-	23, // 21: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
-	5,  // 22: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
-	21, // 23: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
-	15, // 24: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
-	14, // 25: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
-	40, // 26: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	41, // 27: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
-	14, // 28: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
-	15, // 29: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
-	16, // 30: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
-	39, // 31: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
-	40, // 32: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
-	41, // 33: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
-	42, // 34: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
-	43, // 35: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
-	44, // 36: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
-	40, // 37: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
-	41, // 38: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
-	16, // 39: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
-	3,  // 40: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
-	17, // 41: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
-	18, // 42: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
-	6,  // 43: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
-	16, // 44: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
-	18, // 45: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
-	23, // 46: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
-	20, // 47: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
-	7,  // 48: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
-	24, // 49: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
-	31, // 50: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
-	33, // 51: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
-	34, // 52: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
-	25, // 53: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
-	27, // 54: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
-	35, // 55: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
-	37, // 56: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
-	10, // 57: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
-	29, // 58: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
-	32, // 59: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
-	16, // 60: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
-	16, // 61: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
-	26, // 62: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
-	28, // 63: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
-	36, // 64: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
-	16, // 65: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
-	57, // [57:66] is the sub-list for method output_type
-	48, // [48:57] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	10, // 0: dfs.mirror.v1.DeltaRequest.after:type_name -> dfs.mirror.v1.Cursor
+	9,  // 1: dfs.mirror.v1.DeltaRequest.from_exclude:type_name -> dfs.mirror.v1.Patterns
+	8,  // 2: dfs.mirror.v1.DeltaRequest.bypass:type_name -> dfs.mirror.v1.Bypass
+	12, // 3: dfs.mirror.v1.DeltaReply.changes:type_name -> dfs.mirror.v1.Change
+	10, // 4: dfs.mirror.v1.DeltaReply.next:type_name -> dfs.mirror.v1.Cursor
+	0,  // 5: dfs.mirror.v1.Change.kind:type_name -> dfs.mirror.v1.Change.Kind
+	1,  // 6: dfs.mirror.v1.Change.origin:type_name -> dfs.mirror.v1.Change.Origin
+	13, // 7: dfs.mirror.v1.Change.xattrs:type_name -> dfs.mirror.v1.Xattr
+	14, // 8: dfs.mirror.v1.Change.extents:type_name -> dfs.mirror.v1.Extent
+	3,  // 9: dfs.mirror.v1.Copy.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	18, // 10: dfs.mirror.v1.Copy.plan:type_name -> dfs.mirror.v1.Plan
+	4,  // 11: dfs.mirror.v1.Copy.fence:type_name -> dfs.mirror.v1.Copy.Fence
+	20, // 12: dfs.mirror.v1.Copy.orders:type_name -> dfs.mirror.v1.Orders
+	21, // 13: dfs.mirror.v1.Copy.state:type_name -> dfs.mirror.v1.State
+	39, // 14: dfs.mirror.v1.Copy.sealed:type_name -> dfs.mirror.v1.Copy.SealedEntry
+	24, // 15: dfs.mirror.v1.Copy.progress:type_name -> dfs.mirror.v1.Progress
+	15, // 16: dfs.mirror.v1.Copy.target:type_name -> dfs.mirror.v1.Origin
+	15, // 17: dfs.mirror.v1.State.origin:type_name -> dfs.mirror.v1.Origin
+	16, // 18: dfs.mirror.v1.State.base:type_name -> dfs.mirror.v1.Snapshot
+	23, // 19: dfs.mirror.v1.State.round:type_name -> dfs.mirror.v1.Round
+	20, // 20: dfs.mirror.v1.State.tried:type_name -> dfs.mirror.v1.Orders
+	20, // 21: dfs.mirror.v1.State.done:type_name -> dfs.mirror.v1.Orders
+	24, // 22: dfs.mirror.v1.State.last:type_name -> dfs.mirror.v1.Progress
+	5,  // 23: dfs.mirror.v1.State.question:type_name -> dfs.mirror.v1.State.Question
+	22, // 24: dfs.mirror.v1.State.undone:type_name -> dfs.mirror.v1.Pair
+	16, // 25: dfs.mirror.v1.Round.to:type_name -> dfs.mirror.v1.Snapshot
+	15, // 26: dfs.mirror.v1.HoldRequest.target:type_name -> dfs.mirror.v1.Origin
+	41, // 27: dfs.mirror.v1.InheritRequest.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	42, // 28: dfs.mirror.v1.InheritRequest.schedule:type_name -> dfs.mirror.v1.Settings.Schedule
+	15, // 29: dfs.mirror.v1.HoldReply.origin:type_name -> dfs.mirror.v1.Origin
+	16, // 30: dfs.mirror.v1.HoldReply.created:type_name -> dfs.mirror.v1.Snapshot
+	17, // 31: dfs.mirror.v1.HoldReply.promoted:type_name -> dfs.mirror.v1.Copy
+	40, // 32: dfs.mirror.v1.Settings.quotas:type_name -> dfs.mirror.v1.Settings.Quota
+	41, // 33: dfs.mirror.v1.Settings.trash:type_name -> dfs.mirror.v1.Settings.Trash
+	42, // 34: dfs.mirror.v1.Settings.schedules:type_name -> dfs.mirror.v1.Settings.Schedule
+	43, // 35: dfs.mirror.v1.Settings.history_limits:type_name -> dfs.mirror.v1.Settings.HistoryLimit
+	44, // 36: dfs.mirror.v1.Settings.buckets:type_name -> dfs.mirror.v1.Settings.Bucket
+	45, // 37: dfs.mirror.v1.Settings.aging:type_name -> dfs.mirror.v1.Settings.Aging
+	41, // 38: dfs.mirror.v1.Settings.trash_above:type_name -> dfs.mirror.v1.Settings.Trash
+	42, // 39: dfs.mirror.v1.Settings.schedule_above:type_name -> dfs.mirror.v1.Settings.Schedule
+	17, // 40: dfs.mirror.v1.ListReply.copies:type_name -> dfs.mirror.v1.Copy
+	3,  // 41: dfs.mirror.v1.AddRequest.kind:type_name -> dfs.mirror.v1.Copy.Kind
+	18, // 42: dfs.mirror.v1.AddRequest.plan:type_name -> dfs.mirror.v1.Plan
+	19, // 43: dfs.mirror.v1.AddRequest.secrets:type_name -> dfs.mirror.v1.Secrets
+	6,  // 44: dfs.mirror.v1.ControlRequest.verb:type_name -> dfs.mirror.v1.ControlRequest.Verb
+	17, // 45: dfs.mirror.v1.ClaimReply.copy:type_name -> dfs.mirror.v1.Copy
+	19, // 46: dfs.mirror.v1.ClaimReply.secrets:type_name -> dfs.mirror.v1.Secrets
+	24, // 47: dfs.mirror.v1.ReportRequest.progress:type_name -> dfs.mirror.v1.Progress
+	21, // 48: dfs.mirror.v1.ReportRequest.state:type_name -> dfs.mirror.v1.State
+	7,  // 49: dfs.mirror.v1.Mirrors.Delta:input_type -> dfs.mirror.v1.DeltaRequest
+	25, // 50: dfs.mirror.v1.Mirrors.Hold:input_type -> dfs.mirror.v1.HoldRequest
+	32, // 51: dfs.mirror.v1.Mirrors.List:input_type -> dfs.mirror.v1.ListRequest
+	34, // 52: dfs.mirror.v1.Mirrors.Add:input_type -> dfs.mirror.v1.AddRequest
+	35, // 53: dfs.mirror.v1.Mirrors.Control:input_type -> dfs.mirror.v1.ControlRequest
+	26, // 54: dfs.mirror.v1.Mirrors.Grants:input_type -> dfs.mirror.v1.GrantsRequest
+	28, // 55: dfs.mirror.v1.Mirrors.Inherit:input_type -> dfs.mirror.v1.InheritRequest
+	36, // 56: dfs.mirror.v1.Mirrors.Claim:input_type -> dfs.mirror.v1.ClaimRequest
+	38, // 57: dfs.mirror.v1.Mirrors.Report:input_type -> dfs.mirror.v1.ReportRequest
+	11, // 58: dfs.mirror.v1.Mirrors.Delta:output_type -> dfs.mirror.v1.DeltaReply
+	30, // 59: dfs.mirror.v1.Mirrors.Hold:output_type -> dfs.mirror.v1.HoldReply
+	33, // 60: dfs.mirror.v1.Mirrors.List:output_type -> dfs.mirror.v1.ListReply
+	17, // 61: dfs.mirror.v1.Mirrors.Add:output_type -> dfs.mirror.v1.Copy
+	17, // 62: dfs.mirror.v1.Mirrors.Control:output_type -> dfs.mirror.v1.Copy
+	27, // 63: dfs.mirror.v1.Mirrors.Grants:output_type -> dfs.mirror.v1.GrantsReply
+	29, // 64: dfs.mirror.v1.Mirrors.Inherit:output_type -> dfs.mirror.v1.InheritReply
+	37, // 65: dfs.mirror.v1.Mirrors.Claim:output_type -> dfs.mirror.v1.ClaimReply
+	17, // 66: dfs.mirror.v1.Mirrors.Report:output_type -> dfs.mirror.v1.Copy
+	58, // [58:67] is the sub-list for method output_type
+	49, // [49:58] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_mirror_proto_init() }
@@ -4488,14 +4554,14 @@ func file_mirror_proto_init() {
 	if File_mirror_proto != nil {
 		return
 	}
-	file_mirror_proto_msgTypes[30].OneofWrappers = []any{}
+	file_mirror_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mirror_proto_rawDesc), len(file_mirror_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

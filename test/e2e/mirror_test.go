@@ -46,7 +46,20 @@ func TestFolderAboveATenantProtectsNoCopy(t *testing.T) {
 		dfs auth require; dfs auth token --path tenants/mount; dfs s3 key add bob --path tenants/key --user 7
 		for d in mount key none; do dfs import hr/pay tenants/$d/i; done; test "$(stat -c %a tenants/*/i | xargs)" = "700 700 755"
 		`+failsWith("dfs backup restore $V/r tenants/mount/r", "lost access since")+`dfs backup restore $V/r tenants/none/r 2>said; grep 'admit no guests' said
-		rm -r hr/ann; dfs backup restore $V/r hr/ann --only ann -y; test $(stat -c %u:%g:%a hr/ann) = 7:8:755`)
+		rm -r hr/ann; dfs backup restore $V/r hr/ann --only ann -y; test $(stat -c %u:%g:%a hr/ann) = 7:8:755
+		rm -r tenants/key; dfs import hr/pay tenants/key/i; test $(stat -c %a tenants/key/i) = 700
+		mkdir -p open/ann other; chown 7:8 open/ann; chown 9 other; dfs backup add open $V/open
+		dfs backup restore $V/open other/ann --only ann -y; dfs backup restore $V/r other/hr --only ann -y; test "$(stat -c %u:%a other/* | xargs)" = "7:755 0:700"`)
+}
+
+func TestFolderAboveATenantProtectsNoMirror(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	b.startMirror()
+	a.run(0, "mkdir -p hr/pay; chmod 700 hr; export DFS_MASTERS="+a.addrs[0]+"; dfs auth require; dfs auth token --role mirror --path /hr/pay -o name >token")
+	add := "dfs mirror add --token-file " + a.dir + "/token " + a.addrs[0]
+	b.run(0, "mkdir -p tenants/key tenants/none; chmod 700 tenants; dfs s3 key add bob --path tenants/key --user 7; "+
+		failsWith(add+" tenants/key/m", "open to more users")+add+" tenants/none/m")
 }
 
 func TestBackupRestoreKnowsWhatWasClosedSince(t *testing.T) {
@@ -135,7 +148,7 @@ END
 		dfs quota set restored 7GiB; touch restored/cache; chmod 700 restored; dfs backup restore $V/site restored --password-file pw --delete --yes; test -e restored/cache
 		`+failsWith("dfs backup restore $V/site restored --password-file pw --settings", "not confirmed")+`
 		dfs quota list | grep "restored.*7.0 GiB"
-		dfs backup restore $V/site lost/e --only e --password-file pw -y; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost lost/e own | uniq)" = 700
+		dfs backup restore $V/site lost/e --only e --password-file pw -y; mkdir -m 700 own; dfs import $V/out/e own; test "$(stat -c %a restored lost own | uniq)" = 700
 		cp -a $V/site $V/linked; mv $V/linked/data own/packs; ln -s $PWD/own/packs $V/linked/data
 		`+failsWith("dfs backup restore $V/linked own --password-file pw --delete --yes", "overlap")+`
 		ln -s $PWD/own/packs $V/out/e/packs; `+failsWith("dfs import $V/out/e own --delete --yes", "symlink into the target")+`
@@ -324,6 +337,7 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
 	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+failsWith("dfs backup now top/d/s", "from .in. in")+
 		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))
-	b.run(0, env+"dfs snapshot create s; rm -r drill; dfs snapshot restore drill --at s -y; dfs clone top again; "+
+	b.run(0, env+"dfs snapshot create s; rm -r drill; dfs snapshot restore drill --at s -y; "+failsWith("dfs clone top again", "not finished")+
+		failsWith("dfs clone drill/d/s part", "not finished")+failsWith("dfs clone .dfs-snapshots/s/top/d/s part2", "not finished")+"mkdir drill/whole; dfs clone drill/whole whole; "+
 		"for d in top drill again; do "+failsWith("dfs backup add $d $V/of-$d", "half the result")+"done")
 }

@@ -94,7 +94,7 @@ func viewOf(c *mirrorpb.Copy) copyView {
 	s := c.State
 	v := copyView{
 		ID: idOf(c), Kind: strings.ToLower(c.Kind.String()), Path: string(c.Path), PathBytes: cli.Bytes(string(c.Path)), Place: c.Plan.Place,
-		Every: time.Duration(c.Plan.EveryNanos).Seconds(), Rate: c.Plan.Rate, State: stateOf(c), Late: c.Late, Fresh: timeOf(s.FreshNanos),
+		Every: time.Duration(c.Plan.EveryNanos).Seconds(), Rate: c.Plan.Rate, State: stateOf(c), Late: c.Late, Fresh: timeOf(c.LastWholeNanos()),
 		Snapshot: cmp.Or(s.SnapshotName, s.Backup[:min(len(s.Backup), 8)]), Verified: timeOf(s.VerifiedNanos), Last: workOf(s.Last), Progress: workOf(c.Progress),
 		Error: s.Error, Differs: s.Differs,
 	}
@@ -161,7 +161,7 @@ func (g *verbs) show(cmd *cobra.Command, only ...*mirrorpb.Copy) error {
 		}
 		all.Copies = append(all.Copies, v)
 		t.Rows = append(t.Rows, []string{
-			v.Path, v.Kind, v.Place, command.SpanText(time.Duration(c.Plan.EveryNanos)), age(c.State.FreshNanos), v.State, cmp.Or(v.Snapshot, "-"), age(c.State.VerifiedNanos), v.ID,
+			v.Path, v.Kind, v.Place, command.SpanText(time.Duration(c.Plan.EveryNanos)), age(c.LastWholeNanos()), v.State, cmp.Or(v.Snapshot, "-"), age(c.State.VerifiedNanos), v.ID,
 		})
 		for _, note := range append([]string{progressText(c.Progress), v.Error, v.Differs}, v.Notes...) {
 			if note != "" {
