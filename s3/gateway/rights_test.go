@@ -209,3 +209,21 @@ func TestACLCountsInNoOtherBucketOfItsName(t *testing.T) {
 	must(t, s.root.Put("box/old?acl", nil, public...))
 	has(t, nobody, "box/old", text)
 }
+
+func TestACLCountsInNoLaterBucketOfAnAdmin(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("text")
+	nobody := s3client.New(s.root.URL, "", "")
+	addAgain := func() {
+		entry, err := s.store.Named(t.Context(), "box")
+		must(t, err)
+		plain := &metapb.Bucket{Name: entry.Name, Nonce: entry.Nonce + 1, Path: entry.Path, Owner: entry.Owner}
+		must(t, s.store.PutBucket(t.Context(), &metapb.PutBucketRequest{Bucket: entry, Remove: true}), s.store.PutBucket(t.Context(), &metapb.PutBucketRequest{Bucket: plain}),
+			s.root.Put("box?ownershipControls", []byte("<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>")))
+	}
+	addAgain()
+	must(t, s.root.Put("box/old", text, "X-Amz-Acl", "public-read"))
+	has(t, nobody, "box/old", text)
+	addAgain()
+	refused(t, errOf(nobody.Get("box/old")), "AccessDenied")
+}
