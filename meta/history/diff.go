@@ -38,7 +38,7 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 			return duty.RefusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
 			reply.Notes, reply.LeftOut, reply.NewReaders, stay = plan.Notes, plan.Missed, plan.readers, plan.Stay
-			gone = plan.gone
+			gone, reply.Incomplete = plan.gone, plan.half
 			done()
 		}
 	}

@@ -56,6 +56,7 @@ func (k *Keeper) recallWrites(ctx context.Context, t *adminpb.Target) error {
 type restorePlan struct {
 	query.Plan
 	readers []string
+	half    bool  // see adminpb.DiffReply.Incomplete
 	gone    error // the snapshot has files that cannot be read
 }
 
@@ -241,6 +242,11 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 				plan.Notes = append(plan.Notes, "the snapshot has lost data, so readable files may be replaced by unreadable ones: see 'dfs check --lost'")
 			} else if err != nil {
 				return err
+			}
+			if half, err := k.cfg.Copies().HasHalfRestore(v, snapshot, old.Ino.Real()); err != nil {
+				return err
+			} else if plan.half = half; half {
+				plan.Notes = append(plan.Notes, "a restore from a backup or an import was not finished in this snapshot, so files may be missing in it")
 			}
 			if err := k.CheckWholeRound(v, snapshot, old.Ino.Real()); errors.Is(err, dfs.EBUSY) {
 				refusal = status.Error(codes.FailedPrecondition, err.Error())

@@ -78,8 +78,8 @@ func addGates(v meta.View, folder dfs.Ino, c *mirrorpb.Copy, out *mirrorpb.HoldR
 	return err
 }
 
-// isBypassed reports whether a mount, an S3 key or a bucket begins between a closed folder and a target below it. Their users
-// never pass that folder. The target is at the path missing below folder. A new one also fills the vacant paths below it.
+// isBypassed reports whether a mount, an S3 key or a bucket begins between a closed folder and the files of a target. Their
+// users never pass that folder. The target is at the path missing below folder. For buckets within it, see isPublished.
 func isBypassed(v meta.View, closed, folder dfs.Ino, missing string) (is bool, _ error) {
 	v = v.Within(0)
 	if err := eachUpward(v, folder, func(in *row.Inode) (_ bool, err error) {
@@ -96,10 +96,16 @@ func isBypassed(v meta.View, closed, folder dfs.Ino, missing string) (is bool, _
 	target = path.Join(target, missing)
 	err := history.EachS3Root(v, func(r history.S3Root) error {
 		at := path.Clean("/" + r.Path)
-		is = is || at != gate && contains(gate, at) && (contains(at, target) || missing != "" && contains(target, at))
+		is = is || at != gate && contains(gate, at) && (contains(at, target) || r.Cred != nil && contains(target, at))
 		return nil
 	})
-	return is, cmp.Or(gateErr, targetErr, err)
+	limited, limitedErr := certs.FirstLimited(v)
+	for area := range limited {
+		if !is && err == nil && missing == "" && area != closed {
+			err = eachUpward(v, area, func(in *row.Inode) (bool, error) { is = in.Ino == folder; return !is, nil })
+		}
+	}
+	return is, cmp.Or(gateErr, targetErr, limitedErr, err)
 }
 
 // isPublished reports whether a folder overlaps a bucket whose policy admits guests. They act as its owner, often root, so

@@ -104,6 +104,12 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		noteFirst("its source had only a part of an import: repeat that here, with --delete for its temporary files")
 	} else if err == nil {
 		noteFirst(fmt.Sprintf("its source had only a part of the backup %.8q: repeat that restore here", id))
+	} else if s.Base.GetRestoring() && len(s.Base.RestoringAt) == 0 { // the mark was above the source, and backups here need one too
+		if err := w.fs.SetXattr(ctx, dfs.Cred{}, dfs.Ino(c.Folder), workfolder.RestoringXattr, []byte(workfolder.ImportMark), 0); err != nil {
+			noteFirst(fmt.Sprintf("backups will take it for whole: %v", err))
+		} else if err := w.fs.Sync(ctx); err != nil {
+			return err
+		}
 	}
 	if lacks := settings.Lacks(encoded); len(lacks) > 0 {
 		noteFirst(fmt.Sprintf("it lacks what a mirror at its source has excluded: %.50q", lacks))

@@ -60,6 +60,7 @@ type job struct {
 	classes  dfs.Classes   // of the source
 	usedTop  bool          // of a restore: the target may have snapshots and a trash
 	backup   string        // of a restore: its id
+	original string        // of a restore: the path that its top had
 	ownIDs   bool          // the source has the inode numbers of this cluster
 	above    []access.Gate // of a restore: the folders above the original, as they were
 	manifest *manifest
@@ -78,6 +79,7 @@ type job struct {
 	displaced     bool        // a part of a backup by restic, which does not record whom the folders above it kept out
 	standsIn      bool        // the owner of a private target is meant to differ, in place of the folders above the source
 	shutsOwnerOut bool        // a folder above the source may, and none above the target does
+	halfSource    bool        // it has met errRestoring
 	mixed         bool        // a name that the source lacks has stayed
 	private       bool        // a folder above the source keeps some users out, and none at or above the target does
 	omits         string      // stands for the --exclude of a restore in its mark
@@ -186,7 +188,7 @@ func (j *job) run(ctx context.Context, from origin) (err error) {
 		Staging:   &folder.Staging{Known: j.known, Kept: j.kept, Check: j.check},
 		Lost:      func(path string, err error) error { j.lose(path, err); return nil },
 	})
-	if err == nil && j.unsure.Load() && j.backup != "" { // an import from a source in use always skips some files
+	if err == nil && (j.halfSource || j.unsure.Load() && j.backup != "") { // an import from a source in use always skips some files
 		err = j.markUnfinished(ctx)
 	}
 	if err == nil {
@@ -234,6 +236,7 @@ func (j *job) source(from origin) tree.Source {
 			}
 			for _, err := range e.lacks {
 				j.lose(e.path(), err)
+				j.halfSource = j.halfSource || errors.Is(err, errRestoring)
 			}
 			switch {
 			case e.err != nil && (e.in == nil || isFatal(e.err)):

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"path"
 	"slices"
 	"strings"
 
@@ -20,12 +19,13 @@ import (
 // gives it another inode, so without the old one its path decides.
 func (b *backup) findOriginal(ctx context.Context, top *entry) (err error) {
 	ino := b.fs.Root()
-	for name := range strings.SplitSeq(b.originalPath(), "/") {
+	for name := range strings.SplitSeq(b.original, "/") {
 		if name != "" && ino != 0 && err == nil {
 			b.way = append(b.way, ino)
 			ino, err = b.find(ctx, ino, name)
 		}
 	}
+	way := b.way
 	if b.ownIDs && err == nil {
 		b.today, err = b.pathToday(ctx, dfs.Ino(top.ID))
 	} else if ino == 0 { // another cluster may have another layout
@@ -34,11 +34,30 @@ func (b *backup) findOriginal(ctx context.Context, top *entry) (err error) {
 	if err == nil && len(b.today) == 0 && !b.topless && ino != b.fs.Root() { // every cluster has a root
 		b.today, err = b.pathToday(ctx, ino)
 	}
-	return err
+	if len(b.today) > 0 {
+		b.around = b.today[1:]
+	}
+	if err != nil || b.topless || len(b.today) > 0 && b.isOriginal(top, &b.today[0]) {
+		return err
+	}
+	return b.findRemains(ctx, way)
 }
 
-func (b *backup) originalPath() string {
-	return path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
+// findRemains is for an original that is gone. It finds the folders on the way to its path, and its old ones wherever they are.
+func (b *backup) findRemains(ctx context.Context, way []dfs.Ino) error {
+	if n := len(way); len(b.today) == 0 && (n > 1 || n == 1 && b.ownIDs) {
+		var err error
+		if b.around, err = b.pathToday(ctx, way[n-1]); err != nil {
+			return err
+		}
+	}
+	for i := len(b.above) - 1; i >= 0 && b.ownIDs; i-- {
+		if list, err := b.pathToday(ctx, b.above[i].Ino); len(list) > 0 || err != nil {
+			b.around = slices.Concat(b.around, list)
+			return err
+		}
+	}
+	return nil
 }
 
 // pathToday returns a folder, and then the folders above it; none if it is gone, or out of sight.
@@ -81,14 +100,24 @@ func (b *backup) targetIsAbove() bool {
 
 // lookAtOriginal decides whether the target must be private: for the folders above the original, as they were, and unless
 // it is that original, for what keeps users from that today.
-func (b *backup) lookAtOriginal(ctx context.Context, top *entry) (err error) {
+func (b *backup) lookAtOriginal(ctx context.Context, top *entry) error {
 	gates, closedBy := slices.Clone(b.above), []uint32(nil)
-	if today := b.today; len(today) > 0 && (today[0].Ino != b.top.Ino || len(b.missing) > 0) {
+	own, err := b.pathToday(ctx, b.top.Ino)
+	if err != nil {
+		return err
+	}
+	if today := b.today; len(today) == 0 || today[0].Ino != b.top.Ino || len(b.missing) > 0 {
 		var who string
-		if who, err = b.newReaderOf(ctx, &today[0], top); who != "" {
+		if len(today) > 0 {
+			who, err = b.newReaderOf(ctx, &today[0], top)
+		}
+		if who != "" {
 			b.whyPrivate, closedBy = "the original keeps "+who+" out today", []uint32{0}
 		}
-		for _, a := range today[1:] {
+		for _, a := range b.around {
+			if len(today) == 0 && b.guardsTarget(ctx, own, a.Ino) {
+				continue
+			}
 			g, failure := folder.GateAt(ctx, b.fs, &a)
 			gates, err = append(gates, g), cmp.Or(err, failure)
 		}
@@ -100,6 +129,11 @@ func (b *backup) lookAtOriginal(ctx context.Context, top *entry) (err error) {
 	}
 	b.lookAbove(ctx, top.UID, closedBy)
 	return err
+}
+
+// guardsTarget reports whether all users of the target have to pass a folder. own is the path of the target.
+func (b *backup) guardsTarget(ctx context.Context, own []dfs.Attr, dir dfs.Ino) bool {
+	return slices.ContainsFunc(own, func(a dfs.Attr) bool { return a.Ino == dir }) && !b.isBypassed(ctx, dir, b.top.Ino)
 }
 
 // goesBack reports whether the restore may undo what has taken a file from a reader since. Nothing can prove that it does not:

@@ -295,7 +295,7 @@ func (j *job) checkGuests(ctx context.Context) error {
 // keepClosed takes from the top the rights that would open a private target.
 func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 	open, own := folder.GateOf(&top.Inode).AdmitsAll(access.Exec), access.Gate{Attr: j.top, ACL: j.topACL}
-	if top.Mode&^j.top.Mode&0o055 == 0 && (!open || own.AdmitsAll(access.Exec)) {
+	if top.Mode&^j.top.Mode&0o055 == 0 && (!open || own.AdmitsAll(access.Exec)) || j.backup != "" && folder.Unfinished(&j.top) {
 		return
 	}
 	note("the target stays private, although the source's top has the mode %o", top.Mode&0o7777)
@@ -322,16 +322,21 @@ func (j *job) keepClosed(top *entry, note func(string, ...any)) {
 // isClosed reports whether a folder, or one above it, admits only root and one user. A group may have any members.
 // A folder above the root of a limited mount, an S3 key or a bucket does not count.
 func (j *job) isClosed(ctx context.Context, at dfs.Attr, user uint32) bool {
-	folder := at.Ino
-	for at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user {
+	target := at.Ino
+	for at.Mode&0o055 != 0 || at.UID != 0 && at.UID != user || folder.Unfinished(&at) {
 		parent, err := j.parentOf(ctx, at.Ino)
 		if err != nil || at.Ino == j.fs.Root() {
 			return false
 		}
 		at = parent
 	}
-	bypassed, err := j.leaderSays(ctx, folder, &mirrorpb.DeltaRequest{Bypass: &mirrorpb.Bypass{Closed: uint64(at.Ino), Missing: []byte(path.Join(j.missing...))}})
-	return !bypassed && err == nil
+	return !j.isBypassed(ctx, at.Ino, target)
+}
+
+// isBypassed reports whether somebody may reach files of the target without passing a folder at or above it.
+func (j *job) isBypassed(ctx context.Context, closed, target dfs.Ino) bool {
+	bypassed, err := j.leaderSays(ctx, target, &mirrorpb.DeltaRequest{Bypass: &mirrorpb.Bypass{Closed: uint64(closed), Missing: []byte(path.Join(j.missing...))}})
+	return bypassed || err != nil
 }
 
 // newReaderOf names somebody whom a file or folder keeps out, and its entry does not. Empty files have nothing to protect.

@@ -102,6 +102,7 @@ type backup struct {
 	settings  []byte
 	today     []dfs.Attr // see findOriginal: the original, and then the folders above it
 	way       []dfs.Ino  // the folders above its old path
+	around    []dfs.Attr // the folders that are above the original today, or would be if it still existed
 	inPlace   bool       // the target is the original
 	lacks     [][]byte   // see settings.Lacks
 	lastNames []string   // of the paths that it lacks or has excluded
@@ -140,6 +141,7 @@ func (b *backup) open(ctx context.Context) error {
 	if b.snapshot, err = b.choose(all); err != nil {
 		return err
 	}
+	b.original = path.Join("/", b.snapshot.Path, path.Clean("/"+string(b.Only)))
 	b.note("from %s", describe(b.snapshot))
 	var byDFS bool
 	if b.snapshot.Tags, byDFS, err = b.repo.FirstTags(ctx, b.snapshot); err != nil {
@@ -164,7 +166,7 @@ func (b *backup) open(ctx context.Context) error {
 	found := errors.New("the top is readable") // which is worth knowing before the target is created
 	var top *entry
 	if err := b.walk(ctx, func(e *entry) error { top = e; return found }); !errors.Is(err, found) {
-		return err
+		return cmp.Or(b.checkWhole(ctx, all), err)
 	}
 	if err := b.refuseHalfResult(ctx); err != nil {
 		return err

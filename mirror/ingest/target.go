@@ -167,7 +167,7 @@ func (j *job) keepXattrs(ctx context.Context, e *entry, old dfs.Ino) error {
 	for _, name := range names {
 		if err == nil && name != dfs.XattrCapability && (e.in == nil || !strings.HasPrefix(name, object.XattrPrefix)) {
 			x := tree.Xattr{Name: name}
-			if x.Value, err = j.fs.GetXattr(ctx, root, old, name); !isRestoring(x) || !j.finishes(e, string(x.Value)) {
+			if x.Value, err = j.fs.GetXattr(ctx, root, old, name); !isRestoring(x) || !j.finishes(e.path(), string(x.Value)) {
 				e.Xattrs = append(e.Xattrs, x)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"dfs/internal/access"
 	"dfs/internal/cli"
 	"dfs/internal/workfolder"
+	"dfs/mirror/folder"
 	"dfs/mirror/restic"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
@@ -27,27 +28,34 @@ import (
 // nothing to do, and succeed. So the target names the backup until it has all of it, and a backup of the target does too.
 // An import marks its target in the same way, while that may have temporary names and modes.
 
-var errRestoring = errors.New("any files that this folder lacks, because a restore or import into it is not finished")
+var errRestoring = fmt.Errorf("%w: any files that this folder lacks, because a restore or import into it is not finished", folder.ErrSkip)
 
 func isRestoring(x tree.Xattr) bool { return x.Name == workfolder.RestoringXattr }
 
 // markOf returns the mark that the job gives to a folder of its source, if that is the top.
 func (j *job) markOf(dir string) string {
 	if j.backup != "" {
-		return j.backup + j.omits
+		return j.backup + j.scopeOf(dir) + j.omits
 	}
 	return fmt.Sprintf("%s%08x", workfolder.ImportMark, crc32.ChecksumIEEE([]byte(path.Join(string(j.Source), dir))))
 }
 
+const scopePrefix = " of "
+
+// scopeOf is the part of a restore's mark that says which folder it brings back. All backups of that folder have the same.
+func (j *job) scopeOf(dir string) string {
+	return fmt.Sprintf("%s%08x", scopePrefix, crc32.ChecksumIEEE([]byte(path.Join(j.original, dir))))
+}
+
 func byImport(mark string) bool { return strings.HasPrefix(mark, workfolder.ImportMark) }
 
-// markUnfinished marks the target, and tells the leader. Only a restore of all files replaces the mark of another job.
+// markUnfinished marks the target, and tells the leader. Only a restore that finishes another job replaces its mark.
 func (j *job) markUnfinished(ctx context.Context) error {
 	if j.DryRun {
 		return nil
 	}
-	_, err := j.fs.GetXattr(ctx, root, j.top.Ino, workfolder.RestoringXattr)
-	if errors.Is(err, dfs.ENODATA) || j.backup != "" && j.omits == "" {
+	mark, err := j.fs.GetXattr(ctx, root, j.top.Ino, workfolder.RestoringXattr)
+	if errors.Is(err, dfs.ENODATA) || err == nil && j.backup != "" && j.finishes(".", string(mark)) {
 		err = j.setMark(ctx)
 	}
 	if err == nil {
@@ -72,19 +80,29 @@ func (j *job) setMark(ctx context.Context) (err error) {
 }
 
 // finishes reports whether the job does all that the one with a mark has left undone in a folder.
-func (j *job) finishes(e *entry, mark string) bool {
-	return mark == j.markOf(e.path()) || j.Delete && byImport(mark) || j.backup != "" && (len(j.Exclude) == 0 || e.in == nil && j.omits == "")
+func (j *job) finishes(dir, mark string) bool {
+	switch {
+	case mark == j.markOf(dir), j.Delete && byImport(mark):
+		return true
+	case j.backup == "", len(j.Exclude) > 0 && (dir != "." || j.omits != ""):
+		return false
+	case j.Delete:
+		return true
+	case strings.Contains(mark, scopePrefix):
+		return strings.Contains(mark, j.scopeOf(dir))
+	}
+	return dir != "." || len(j.Only) == 0
 }
 
 // keepMark leaves a folder the mark of a job that this one does not finish.
 func (j *job) keepMark(ctx context.Context, e *entry) error {
-	if e.Kind != tree.Enter || !e.old.IsDir() || e.old.XattrBytes == 0 || j.finishes(e, "") {
+	if e.Kind != tree.Enter || !e.old.IsDir() || e.old.XattrBytes == 0 {
 		return nil
 	}
 	mark, err := j.fs.GetXattr(ctx, root, e.old.Ino, workfolder.RestoringXattr)
 	if err != nil && !errors.Is(err, dfs.ENODATA) {
 		return fatal{fmt.Errorf("%q in the target: %w", e.path(), err)}
-	} else if err == nil && !j.finishes(e, string(mark)) && !slices.ContainsFunc(e.Xattrs, isRestoring) {
+	} else if err == nil && !j.finishes(e.path(), string(mark)) && !slices.ContainsFunc(e.Xattrs, isRestoring) {
 		j.note("another restore or import into %q is not finished: repeat that, or remove the attribute %s there", e.path(), workfolder.RestoringXattr)
 		e.Xattrs = append(slices.Clip(e.Xattrs), tree.Xattr{Name: workfolder.RestoringXattr, Value: mark})
 	}
@@ -137,7 +155,7 @@ func (b *backup) refuseHalfResult(ctx context.Context) error {
 	if b.ID != "" || earlier == "" || byImport(earlier) || earlier == b.snapshot.ID.String() {
 		return nil
 	}
-	return cli.Refusedf("a restore of the backup %.8s into this folder was not finished, and later backups may have only a part of its files. Nothing was changed: go on with --id %.8[1]s, or take the other one with --id %.8s",
+	return cli.Refusedf("a restore of the backup %.8s into this folder or its original was not finished, and later backups may have only a part of its files. Nothing was changed: go on with --id %.8[1]s, or take the other one with --id %.8s",
 		cli.Printable(earlier), b.snapshot.ID)
 }
 
@@ -148,6 +166,9 @@ func (b *backup) checkWhole(ctx context.Context, all []restic.Snapshot) error {
 	}
 	lack := b.snapshot.Lacks()
 	if lack == "" {
+		return nil
+	} else if b.ID != "" && slices.Contains(b.snapshot.Tags, restic.RestoringTag) {
+		b.skip(".", errors.New(lack))
 		return nil
 	} else if b.ID != "" {
 		b.lose(".", errors.New(lack))

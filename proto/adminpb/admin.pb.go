@@ -5989,6 +5989,7 @@ type DiffReply struct {
 	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                             // what a restore would not bring back, for people
 	LeftOut       uint64                 `protobuf:"varint,3,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`         // names for which a restore would fail
 	NewReaders    []string               `protobuf:"bytes,4,rep,name=new_readers,json=newReaders,proto3" json:"new_readers,omitempty"` // who could not reach the files in the snapshot, and would get them; for people
+	Incomplete    bool                   `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                  // the snapshot has half a restore from a backup, or half an import, there
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6049,6 +6050,13 @@ func (x *DiffReply) GetNewReaders() []string {
 		return x.NewReaders
 	}
 	return nil
+}
+
+func (x *DiffReply) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 type Difference struct {
@@ -8828,13 +8836,16 @@ const file_admin_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x12\n" +
-	"\x04plan\x18\x04 \x01(\bR\x04plan\"\x99\x01\n" +
+	"\x04plan\x18\x04 \x01(\bR\x04plan\"\xb9\x01\n" +
 	"\tDiffReply\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\x12\x14\n" +
 	"\x05notes\x18\x02 \x03(\tR\x05notes\x12\x19\n" +
 	"\bleft_out\x18\x03 \x01(\x04R\aleftOut\x12\x1f\n" +
 	"\vnew_readers\x18\x04 \x03(\tR\n" +
-	"newReaders\"H\n" +
+	"newReaders\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\bR\n" +
+	"incomplete\"H\n" +
 	"\n" +
 	"Difference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +

@@ -49,7 +49,9 @@ func TestFolderAboveATenantProtectsNoCopy(t *testing.T) {
 		rm -r hr/ann; dfs backup restore $V/r hr/ann --only ann -y; test $(stat -c %u:%g:%a hr/ann) = 7:8:755
 		rm -r tenants/key; dfs import hr/pay tenants/key/i; test $(stat -c %a tenants/key/i) = 700
 		mkdir -p open/ann other; chown 7:8 open/ann; chown 9 other; dfs backup add open $V/open
-		dfs backup restore $V/open other/ann --only ann -y; dfs backup restore $V/r other/hr --only ann -y; test "$(stat -c %u:%a other/* | xargs)" = "7:755 0:700"`)
+		dfs backup restore $V/open other/ann --only ann -y; dfs backup restore $V/r other/hr --only ann -y; test "$(stat -c %u:%a other/* | xargs)" = "7:755 0:700"
+		chmod 700 open; rmdir open/ann; dfs backup restore $V/open gone --only ann -y; mv open moved; dfs backup restore $V/open both --only ann -y
+		test "$(stat -c %a gone both | xargs)" = "700 700"; mkdir -p tenants/in/pay; dfs auth token --path tenants/in/pay; `+failsWith("dfs import hr/pay tenants/in -y", "may enter the target"))
 }
 
 func TestFolderAboveATenantProtectsNoMirror(t *testing.T) {
@@ -337,7 +339,7 @@ func TestCopiesAboveAndBelowAnUnfinishedRestoreSaySo(t *testing.T) {
 	a.run(0, env+"dfs backup restore $V/d top/d -y; dfs backup now top/d/s; dfs backup restore $V/s beside -y; cmp beside/f top/d/s/f")
 	a.run(0, env+"cp beside/f $V/other; dfs quota set top 4M; "+failsWith("dfs import $V/other top/d/s/in", "quota")+failsWith("dfs backup now top/d/s", "from .in. in")+
 		failsWith("dfs backup restore $V/s half -y", "unfinished restore or import"))
-	b.run(0, env+"dfs snapshot create s; rm -r drill; dfs snapshot restore drill --at s -y; "+failsWith("dfs clone top again", "not finished")+
+	b.run(0, env+"dfs snapshot create s; rm -r drill; "+failsWith("dfs snapshot restore drill --at s -y", "only a part")+"dfs snapshot restore drill --at s -y --force; "+failsWith("dfs clone top again", "not finished")+
 		failsWith("dfs clone drill/d/s part", "not finished")+failsWith("dfs clone .dfs-snapshots/s/top/d/s part2", "not finished")+"mkdir drill/whole; dfs clone drill/whole whole; "+
 		"for d in top drill again; do "+failsWith("dfs backup add $d $V/of-$d", "half the result")+"done")
 }

@@ -46,6 +46,7 @@ func (g *verbs) differences(ctx context.Context, path string, req *adminpb.DiffR
 			reply, err = stream.Recv()
 			plan.Notes, plan.LeftOut = append(plan.Notes, reply.GetNotes()...), plan.LeftOut+reply.GetLeftOut()
 			plan.NewReaders = append(plan.NewReaders, reply.GetNewReaders()...)
+			plan.Incomplete = plan.Incomplete || reply.GetIncomplete()
 			for _, d := range reply.GetDifferences() {
 				full := filepath.Join(path, string(d.Path))
 				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, command.TypeText(d.Mode)})
@@ -178,7 +179,7 @@ back, the command says which and fails.`,
 			if err := g.refuseNewSymlink(cmd, path, fromRoot, picked[1]); err != nil {
 				return err
 			}
-			needed, loses, err := g.planRestore(cmd, path, target, picked[1], newReaders)
+			needed, loses, err := g.planRestore(cmd, path, target, picked[1], newReaders, force)
 			if err != nil || dryRun {
 				return err
 			}
@@ -200,7 +201,7 @@ back, the command says which and fails.`,
 	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
-	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes")
+	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes, or if the snapshot has half an import or restore")
 	newReadersFlag(cmd, &newReaders)
 	command.RootFlag(cmd, &fromRoot)
 	return cmd
@@ -259,7 +260,7 @@ func refuseReaders(path, who string) error {
 }
 
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
-func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders bool) (needed, loses bool, err error) {
+func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders, force bool) (needed, loses bool, err error) {
 	list, plan, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), command.TimeText(timeOf(from)))
 	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
@@ -278,6 +279,9 @@ func (g *verbs) planRestore(cmd *cobra.Command, path string, target *adminpb.Tar
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
 		return false, false, nil
+	}
+	if plan.Incomplete && !force {
+		return false, false, cli.Refusedf("%s has only a part of %s. Nothing was changed: take another snapshot, or add --force", name, cli.Printable(path))
 	}
 	kinds := map[string]int{}
 	for _, d := range list {
