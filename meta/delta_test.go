@@ -97,7 +97,7 @@ func patched(t *testing.T, base, want map[string]copied, list []*mirrorpb.Change
 			graft(name, want, name)
 		case mirrorpb.Change_ENTER, mirrorpb.Change_PUT:
 			from := "/" + string(c.Base)
-			if c.Origin == mirrorpb.Change_SAME {
+			if c.Origin == mirrorpb.Change_SAME || c.Origin == mirrorpb.Change_NEW {
 				from = path.Join(bases[len(bases)-1], string(c.Name))
 			}
 			if graft(name, base, from); c.Origin == mirrorpb.Change_NEW {

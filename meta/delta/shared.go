@@ -2,21 +2,35 @@ package delta
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	"dfs"
+	"dfs/internal/exclude"
+	"dfs/meta"
 	"dfs/meta/row"
+	"dfs/object"
 )
 
 // A restore from a snapshot gives a name a new inode, which shares most bytes with the old one. Committed data never changes, so
 // bytes at the same place of a chunk are equal. The reverse does not hold, and a conversion changes the places. So the result is
 // only a hint, by which a copy can spare the transfer.
 
-// replaced returns the file whose name a new file has taken; nil if there is none.
-func (w *walker) replaced(e *entry) (*row.Inode, error) {
-	if !w.req.Content || !w.based || e.was.Mode != dfs.TypeFile {
+// replaced returns the inode of its type whose path a new one has taken; nil if there is none.
+func (w *walker) replaced(f *folder, e *entry) (*row.Inode, error) {
+	was := e.was
+	if f.replaced != nil && (len(w.baseLacks()) == 0 || !exclude.Matches(w.baseLacks(), "/"+strings.Join(f.names(e.name), "/"))) {
+		names, err := namesAt(w.from, row.Backlink{Folder: f.replaced.Ino, Hash: e.Hash})
+		i := slices.IndexFunc(names, func(d row.Dentry) bool { return d.Name == e.name })
+		if i < 0 {
+			return nil, meta.FailureOf(err)
+		}
+		was = names[i]
+	}
+	if !w.req.Content || was.Mode != e.is.Mode || e.name == object.UploadsName {
 		return nil, nil
 	}
-	return inode(w.from, e.was.Ino)
+	return inode(w.from, was.Ino)
 }
 
 // sharedRanges returns the ranges of [off, end) where two files have the same stored bytes, or both a hole. With too many

@@ -40,10 +40,11 @@ type walker struct {
 
 // folder is one that the walk has entered.
 type folder struct {
-	in, was *row.Inode // was is nil if all its names are new
-	up      *folder
-	name    string
-	depth   int // see deeper
+	in, was  *row.Inode // was is nil if all its names are new
+	replaced *row.Inode // without was: the folder that had its path, if any
+	up       *folder
+	name     string
+	depth    int // see deeper
 }
 
 // deeper adds a name to the bytes of a cursor.
@@ -242,8 +243,14 @@ func (w *walker) visit(f *folder, e *entry, below [][]byte, off uint64) error {
 			return err
 		}
 	}
+	var replaced *row.Inode
+	if was == nil {
+		if replaced, err = w.replaced(f, e); err != nil {
+			return err
+		}
+	}
 	if in.IsDir() {
-		inner := &folder{in: in, was: was, up: f, name: e.name, depth: deeper(f.depth, e.name)}
+		inner := &folder{in: in, was: was, replaced: replaced, up: f, name: e.name, depth: deeper(f.depth, e.name)}
 		if below == nil {
 			w.emit(c)
 			if err := w.pause(inner, "", 0); err != nil {
@@ -253,10 +260,6 @@ func (w *walker) visit(f *folder, e *entry, below [][]byte, off uint64) error {
 		return w.folder(inner, below)
 	}
 	ranged := (w.req.Content || w.req.Ranges) && in.IsFile() && (was == nil || c.Differs&uint32(mirrorpb.Change_DATA) != 0)
-	var replaced *row.Inode
-	if ranged && was == nil {
-		replaced, err = w.replaced(e)
-	}
 	for err == nil {
 		if off > 0 {
 			c = &mirrorpb.Change{Kind: mirrorpb.Change_MORE}

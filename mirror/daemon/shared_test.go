@@ -32,25 +32,39 @@ func (s *testSite) restore(at string, snapshot uint64) {
 func TestRoundAfterARestoreReadsOnlyWhatThatHasChanged(t *testing.T) {
 	const size, rate = 16 << 20, 100 << 10 // the limit turns the bytes that a round reads into time
 	withMirror(t, func(t *testing.T, source, target *testSite, mirror uint64) {
-		source.write("large", size)
+		for _, s := range []*testSite{source, target} {
+			s.c.AddChunkServer()
+			s.c.WaitHealthy()
+		}
+		e := must(source.fs.MkdirAll(t.Context(), root, "/top/d/e", 0o755))
+		source.write("d/e/large", size)
 		copies := map[*testSite]uint64{source: source.backUp("secret"), target: mirror}
 		before := must(callAdmin(t.Context(), source.site, adminpb.AdminClient.CreateSnapshot, &adminpb.CreateSnapshotRequest{Name: "before", Nonce: 1})).Number
-		check(errors.Join(source.edit("large", 5<<20+7, "changed"), source.edit("large", size, "longer")))
+		check(errors.Join(source.edit("d/e/large", 5<<20+7, "changed"), source.edit("d/e/large", size, "longer")))
 		for s, id := range copies {
 			s.now(id)
 			s.replan(id, func(p *mirrorpb.Plan) { p.Rate = rate })
 			s.now(id)
 		}
-		source.restore("/top/large", before)
-		for s, id := range copies {
-			began := time.Now()
-			if s.now(id); time.Since(began) > size/4/rate*time.Second {
-				t.Errorf("the round has taken %v", time.Since(began))
-			}
-			if differs := s.verify(id); differs != "" {
-				t.Error(differs)
+		undo := func(what, at string) {
+			source.restore(at, before)
+			for s, id := range copies {
+				began := time.Now()
+				if s.now(id); time.Since(began) > size/4/rate*time.Second {
+					t.Errorf("%s: the round has taken %v", what, time.Since(began))
+				}
+				if differs := s.verify(id); differs != "" {
+					t.Errorf("%s: %s", what, differs)
+				}
 			}
 		}
+		undo("a write", "/top")
+		ctx, fs := t.Context(), source.fs
+		check(errors.Join(fs.Unlink(ctx, root, e.Ino, "large"), fs.Rmdir(ctx, root, must(fs.Stat(ctx, "/top/d")).Ino, "e"), fs.Rmdir(ctx, root, dfs.Ino(source.top), "d")))
+		undo("a removal", "/top")
+		check(fs.SetPolicy(ctx, root, must(fs.Stat(ctx, "/top/d/e")).Ino, must(dfs.ParseLayout("copies=2"))))
+		check(source.edit("d/e/large", 0, "changed"))
+		undo("another policy", "/top/d/e/large")
 	})
 }
 

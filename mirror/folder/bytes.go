@@ -29,6 +29,8 @@ type patch struct {
 	f *client.File
 	r *tree.Record
 
+	former *client.File // see openReplaced
+
 	old     int64 // the size of what the file had before
 	size    int64
 	hole    int64 // where the next hole of the file begins
@@ -116,6 +118,9 @@ func (p *patch) apply(ctx context.Context) error {
 	if p.w.Shrink {
 		return nil
 	}
+	if p.former = p.openReplaced(ctx); p.former != nil {
+		defer p.former.Release()
+	}
 	for _, data := range without(p.r.Data, p.shareReplaced(ctx, from)) {
 		for off := p.share(ctx, max(data.Off, from), data.End); off < data.End; {
 			n := min(data.End-off, BlockBytes-off%BlockBytes)
@@ -149,35 +154,6 @@ func (p *patch) share(ctx context.Context, off, end int64) int64 {
 		p.size, p.changed = max(p.size, rest), true
 	}
 	return rest
-}
-
-// sharedMin is the shortest range that is worth a request to the leader.
-const sharedMin = 256 << 10
-
-// shareReplaced takes what it can of the record's Shared ranges from the base, from an offset on, and returns that.
-func (p *patch) shareReplaced(ctx context.Context, from int64) (taken []tree.Range) {
-	w := p.w
-	if len(p.r.Shared) == 0 || !w.based || w.dir.base == 0 || w.Shares != 0 || p.dry {
-		return nil
-	}
-	a, err := w.fs.Lookup(ctx, root, w.dir.base, p.r.Name)
-	if err != nil || !a.IsFile() {
-		return nil
-	}
-	old, err := w.fs.Open(ctx, root, a.Ino, uint32(os.O_RDONLY))
-	if err != nil {
-		return nil
-	}
-	defer old.Release()
-	for _, r := range p.r.Shared {
-		if r.Off = max(r.Off, from); r.End-r.Off < sharedMin {
-			continue
-		} else if r.End = shareRange(ctx, old, p.f, r.Off, r.End); r.End == r.Off { // such as between two policies
-			break
-		}
-		taken, p.size, p.changed = append(taken, r), max(p.size, r.End), true
-	}
-	return taken
 }
 
 func shareRange(ctx context.Context, from, to *client.File, off, end int64) int64 {
@@ -236,7 +212,7 @@ func (p *patch) punch(ctx context.Context, off, end int64) error {
 func (p *patch) copy(ctx context.Context, off int64, n int) error {
 	w := p.w
 	w.theirs = slices.Grow(w.theirs[:0], n)[:n]
-	if err := p.r.Content.ReadAt(ctx, w.theirs, off); err != nil {
+	if err := p.readTheirs(ctx, w.theirs, off); err != nil {
 		return err
 	}
 	has, err := p.readOurs(fetch.Hasty(ctx), off, n)

@@ -367,8 +367,8 @@ func (b *backup) warnOf(ctx context.Context, e *entry) {
 	} else if e.Mode&^e.old.Mode&0o066 != 0 {
 		b.note("warning: %q gets its old mode %o, which is more open than %o", e.path(), e.Mode&0o777, e.old.Mode&0o777)
 	}
-	if len(b.Only) > 0 && e.old.Nlink > 1 && e.old.Mtime != e.Mtime {
-		b.note("warning: %q has hard links, and those outside of the restored folder keep today's bytes", e.path())
+	if len(b.Only) > 0 && e.old.Nlink > 1 && (e.old.Mtime != e.Mtime || e.old.Mode != e.Mode || e.old.UID != e.UID || e.old.GID != e.GID) {
+		b.note("warning: %q has hard links, and those outside of the restored folder keep today's file", e.path())
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"sort"
 	"time"
@@ -171,7 +170,9 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 			return err
 		}
 	} else if n.Type == typeFile && len(r.Shared) > 0 {
-		old = b.replaced(ctx, r.Name)
+		if replaced, err := b.base.node(ctx, r.Base, typeFile); err == nil { // else it reads all
+			old = replaced
+		}
 	}
 	switch n.Type {
 	case typeDir:
@@ -186,16 +187,6 @@ func (b *backup) take(ctx context.Context, r *tree.Record) error {
 	}
 	b.stats.Files++
 	return b.put(n)
-}
-
-// replaced returns the file that the base has under a name of the entered folder; an empty one if it cannot tell.
-func (b *backup) replaced(ctx context.Context, name string) *node {
-	if in := &b.entered[len(b.entered)-1].record; in.InBase {
-		if old, err := b.base.node(ctx, path.Join(in.Base, name), typeFile); err == nil {
-			return old
-		}
-	}
-	return &node{}
 }
 
 var errOwnRepository = errors.New("this is a file of the backup's own repository, so each round would copy the last one: choose a repository outside of this cluster, or --exclude its folder")

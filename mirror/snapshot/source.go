@@ -293,7 +293,7 @@ func (b *builder) record(ctx context.Context, c *mirrorpb.Change) (r *tree.Recor
 	r.NewPolicy = c.Differs&uint32(mirrorpb.Change_POLICY) != 0
 	if depth := len(b.entered); depth == 0 {
 		r.Settings = b.Settings
-	} else if c.Origin == mirrorpb.Change_SAME {
+	} else if c.Origin == mirrorpb.Change_SAME || !r.InBase && b.entered[0].InBase {
 		r.Base = path.Join(b.entered[depth-1].Base, r.Name)
 	}
 	for _, x := range c.Xattrs {

@@ -46,7 +46,7 @@ type Record struct {
 	// Of a regular file. The lists are sorted, disjoint, and within Size.
 	Changed []Range // the bytes that may differ from the base, with all behind its old size; without InBase, it is not used
 	Data    []Range // those of the changed bytes that are no holes; without InBase, those of all bytes
-	Shared  []Range // without InBase: a hint at bytes that equal those of the file with this name in the base of its folder
+	Shared  []Range // without InBase: a hint at bytes that equal those of another file, which the base has at Base
 	Content Content // reads any part of the file, until the sink has returned
 
 	Settings []byte // of the top: quotas, schedules and buckets, which a sink keeps without reading them
@@ -136,7 +136,7 @@ func (r *Record) valid(depth int) bool {
 		return true
 	}
 	for name := range strings.SplitSeq(r.Base, "/") {
-		if r.InBase && !validName(name) {
+		if (r.InBase || len(r.Shared) > 0) && !validName(name) {
 			return false
 		}
 	}
