@@ -42,6 +42,9 @@ const (
 	FolderHeader  = "X-Dfs-Folder"
 )
 
+// UnfinishedHeader in the request for a listing asks whether a restore or import into its folder is unfinished. If so, the answer has it too.
+const UnfinishedHeader = "X-Dfs-Unfinished"
+
 // LifecycleSetting is the name of the setting that has the lifecycle rules of a bucket.
 const LifecycleSetting = "lifecycle"
 

@@ -82,11 +82,21 @@ func (k *Keeper) awaitTarget(ctx context.Context, snapshot uint64, target *admin
 
 // IsRestoring reports whether a restore runs at, above or below a path.
 func IsRestoring(v meta.View, path string) (bool, error) {
+	list, err := RestorePaths(v)
+	return slices.ContainsFunc(list, func(at string) bool { return liesIn(at, path) || liesIn(path, at) }), err
+}
+
+// RestorePaths lists the targets of the running restores.
+func RestorePaths(v meta.View) (paths []string, _ error) {
 	list, err := v.Entries(meta.RestoreTable, 0, restoresMax)
-	return slices.ContainsFunc(list, func(e meta.Entry) bool {
-		req := &adminpb.RestoreRequest{}
-		return proto.Unmarshal(e.Value, req) == nil && overlaps(v, req, path)
-	}), err
+	for _, e := range list {
+		if req := (&adminpb.RestoreRequest{}); proto.Unmarshal(e.Value, req) != nil {
+			continue
+		} else if at, err := PlaceOf(v, req.Target); err == nil { // a restore without a place fails
+			paths = append(paths, at.Path())
+		}
+	}
+	return paths, err
 }
 
 // restoresBefore lists the running restores. If the one with a key runs, only earlier ones count.

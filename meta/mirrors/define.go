@@ -3,6 +3,7 @@ package mirrors
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -195,8 +196,13 @@ func (l *Leader) prepareFence(ctx context.Context, f folder, demotes bool) error
 	return l.cfg.History.MakeArea(ctx, f.Ino)
 }
 
-// refuseLate comes before a fence, which would end a stalled mount's session, and discard its changes.
+// refuseLate comes before a fence, which would end a stalled mount's session, and discard its changes. It would also break a restore off.
 func (l *Leader) refuseLate(ctx context.Context, f folder) error {
+	if err := l.refuseIf(ctx, dfs.Cred{}, f.Ino, hasRestoreJob); errors.Is(err, dfs.EBUSY) {
+		return refusef("%q stays as it is, because 'dfs snapshot restore' works there: try again when 'dfs jobs list' shows its end", f.path)
+	} else if err != nil {
+		return err
+	}
 	late, err := l.cfg.History.FlushArea(ctx, areaAt(uint64(f.Ino)))
 	if len(late) > 0 {
 		return refusef("%q stays as it is, because %s has not written back: try again when it answers, or has left 'dfs clients list' for 30 s", f.path, l.term.MountsText(late))

@@ -78,7 +78,7 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 	} else if req.Restoring {
 		return &mirrorpb.DeltaReply{}, l.noteRestore(ctx, cred, folder)
 	} else if req.Unfinished {
-		return &mirrorpb.DeltaReply{}, l.refuseUnfinished(ctx, folder)
+		return &mirrorpb.DeltaReply{}, l.refuseUnfinished(ctx, folder, string(req.Prefix))
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path"
+	"slices"
 
 	"dfs"
 	"dfs/internal/exclude"
@@ -11,13 +12,15 @@ import (
 	"dfs/meta"
 	"dfs/meta/delta"
 	"dfs/meta/duty"
+	"dfs/meta/history"
 	"dfs/meta/row"
 	"dfs/object"
 	"dfs/proto/mirrorpb"
 )
 
 // A round beside an unfinished 'dfs backup restore' copies half its result. The target's attribute says whether the restore has
-// ended, and an entry leads to that target from any copy above or below it. 'dfs import' counts as a restore here.
+// ended, and an entry leads to that target from any copy above or below it. 'dfs import' counts as a restore here, and
+// 'dfs snapshot restore' does while its job runs.
 
 // noteRestore removes the entries of ended restores. It also makes one for an attribute from before meta.TrustLevel.
 func (l *Leader) noteRestore(ctx context.Context, cred dfs.Cred, folder dfs.Ino) error {
@@ -63,13 +66,21 @@ func endedRestores(v meta.View) (removals []meta.Entry, err error) {
 func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top string) (found string, err error) {
 	err = l.group.ReadLong(ctx, func(v meta.View) error {
 		v = v.Within(0)
+		concerns := func(at string) bool { return copied(c, top, at) || contains(at, top) }
+		jobs, err := history.RestorePaths(v)
+		if i := slices.IndexFunc(jobs, concerns); i >= 0 {
+			found = jobs[i]
+		}
+		if found != "" || err != nil {
+			return err
+		}
 		paths := delta.Paths(v, dfs.RootIno, ctx.Err)
 		return v.EachEntry(meta.RestoringTable, 0, func(e meta.Entry) (bool, error) {
 			if marked, err := isRestoring(v, dfs.Ino(e.Key)); !marked {
 				return true, err
 			}
 			at, err := paths(dfs.Ino(e.Key))
-			if at != "" && (copied(c, top, at) || contains(at, top)) {
+			if at != "" && concerns(at) {
 				found = at
 			}
 			return found == "", err
@@ -88,6 +99,8 @@ func overlapsRestore(v meta.View, snapshot uint64, folder dfs.Ino, below bool) (
 	then := v.Within(0)
 	if snapshot != 0 {
 		then = then.At(snapshot)
+	} else if is, err := hasRestoreJob(then, folder); is || err != nil {
+		return is, err
 	}
 	err := eachUpward(then, folder, func(in *row.Inode) (_ bool, err error) {
 		is, err = isRestoring(then, in.Ino)
@@ -106,6 +119,20 @@ func overlapsRestore(v meta.View, snapshot uint64, folder dfs.Ino, below bool) (
 	return is, err
 }
 
+// hasRestoreJob reports whether a restore from a snapshot runs at, above or below a folder.
+func hasRestoreJob(v meta.View, folder dfs.Ino) (bool, error) {
+	if jobs, err := history.RestorePaths(v); len(jobs) == 0 {
+		return false, err
+	} else if in, err := v.InodeRow(folder); in == nil || !in.IsDir() {
+		return false, meta.FailureOf(err)
+	}
+	at, err := delta.Paths(v, dfs.RootIno, func() error { return nil })(folder)
+	if at == "" {
+		return false, err
+	}
+	return history.IsRestoring(v, at)
+}
+
 // eachUpward calls fn for a folder and those above it that the view has, until fn returns false.
 func eachUpward(v meta.View, folder dfs.Ino, fn func(*row.Inode) (bool, error)) error {
 	for seen := map[dfs.Ino]bool{0: true}; !seen[folder]; {
@@ -121,8 +148,14 @@ func eachUpward(v meta.View, folder dfs.Ino, fn func(*row.Inode) (bool, error)) 
 }
 
 // refuseUnfinished fails with EBUSY for a folder at or below such a target. A limited mount cannot read the attribute.
-func (l *Leader) refuseUnfinished(ctx context.Context, folder dfs.Ino) error {
-	return l.refuseIf(ctx, dfs.Cred{}, folder, func(v meta.View, folder dfs.Ino) (bool, error) { return overlapsRestore(v, 0, folder, false) })
+// An S3 client can read none, so with the prefix of a listing the targets below count too.
+func (l *Leader) refuseUnfinished(ctx context.Context, folder dfs.Ino, prefix string) error {
+	return l.refuseIf(ctx, dfs.Cred{}, folder, func(v meta.View, folder dfs.Ino) (bool, error) {
+		if at, err := v.Walk(folder, path.Clean("/"+prefix)); prefix != "" && err == nil && at.IsDir() && !at.Ino.IsHidden() {
+			folder = at.Ino
+		}
+		return overlapsRestore(v, 0, folder, prefix != "")
+	})
 }
 
 // copied reports whether a path lies below the top of a copy, and is not excluded.

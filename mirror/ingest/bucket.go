@@ -114,7 +114,7 @@ func (b *bucket) count(ctx context.Context, add func(int64)) error {
 
 func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
 	if b.gateway {
-		if err := b.nameClosed(ctx); err != nil {
+		if err := cmp.Or(b.askUnfinished(ctx), b.nameClosed(ctx)); err != nil {
 			return err
 		}
 	}
@@ -122,6 +122,17 @@ func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
 	if err == nil {
 		b.nameOldVersions(ctx)
 		b.changed = sync.OnceValue(func() bool { return b.listsOthers(ctx) })
+	}
+	return err
+}
+
+// askUnfinished asks a gateway for what its mounts show as workfolder.RestoringXattr.
+func (b *bucket) askUnfinished(ctx context.Context) error {
+	options, header := minio.ListObjectsOptions{MaxKeys: 1}, http.Header{}
+	options.Set(object.UnfinishedHeader, "ask")
+	err := b.list(store.WithHeader(ctx, &header), options, func(*minio.ObjectInfo) bool { return false })
+	if b.halfSource = header.Get(object.UnfinishedHeader) != ""; b.halfSource {
+		b.lose(".", errRestoring)
 	}
 	return err
 }

@@ -11,10 +11,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/s3response"
 
+	"google.golang.org/protobuf/proto"
+
 	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
+	"dfs/proto/mirrorpb"
 )
 
 // nullVersion is the version of each object in a bucket without versioning.
@@ -57,6 +61,9 @@ func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	if m := r.cfg.Client.ClusterMap(); m != nil && r.bucket.snapshot == "" && r.header(object.ClusterHeader) == strconv.FormatUint(uint64(m.Cluster), 10) {
 		r.setHeader(object.FolderHeader, strconv.FormatUint(l.page.Bucket, 10))
 	}
+	if err := r.tellUnfinished(dfs.Ino(l.page.Bucket), q.Prefix); err != nil {
+		return l, r.failure(err)
+	}
 	if l.document, err = r.beginListing(root, q, len(l.page.Keys)); err != nil {
 		return l, err
 	}
@@ -64,6 +71,23 @@ func (r *request) list(root string, q objects.Query) (l listing, err error) {
 	l.number("MaxKeys", int64(q.Limit))
 	l.text("IsTruncated", strconv.FormatBool(l.page.Next != ""))
 	return l, nil
+}
+
+// tellUnfinished answers object.UnfinishedHeader, so that an import deletes nothing that its source has yet to get.
+func (r *request) tellUnfinished(folder dfs.Ino, prefix string) error {
+	if r.header(object.UnfinishedHeader) == "" || r.caller == nil || r.bucket.snapshot != "" {
+		return nil
+	}
+	question := &mirrorpb.DeltaRequest{Unfinished: true, Prefix: []byte("/" + prefix)}
+	about, _ := proto.Marshal(question) // neither has a string that could be invalid
+	encoded, _ := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Delta{Delta: about}})
+	_, err := r.cfg.Client.Ask(r.ctx, dfs.Cred{}, folder, encoded)
+	if errors.Is(err, dfs.EBUSY) {
+		r.setHeader(object.UnfinishedHeader, "true")
+	} else if !errors.Is(err, dfs.EOPNOTSUPP) { // older masters know of no such restores
+		return err
+	}
+	return nil
 }
 
 func (l listing) version(k *metapb.ListedKey) {

@@ -48,6 +48,8 @@ func TestImportKeepsFilesAndObjects(t *testing.T) {
 	h.run(0, env+failsWith("AWS_SECRET_ACCESS_KEY=x dfs import s3://box/from box/to", "secret key .* is wrong")+
 		failsWith("dfs import s3://box/from box --delete --yes", "overlap")+failsWith("dfs import s3://box box/in", "overlap")+
 		"dfs import s3://box/from box/to; dfs import s3://box/from box/to -o json | grep 'read_bytes.: 0'")
+	h.run(0, env+"mkdir -p box/half/d good; touch box/half/f good/kept; setfattr -n trusted.dfs.restoring -v 1 box/half/d; "+
+		failsWith("dfs import s3://box/half good --delete --yes", "not finished")+"test -e good/kept; dfs import s3://box/from box/to; rm -r box/half good")
 	h.run(0, env+`mkdir -p bob/own/d/closed; touch bob/own/f bob/own/d/closed/f; chown 7 bob bob/own; chmod 700 bob/own/d/closed; dfs s3 bucket add own bob/own
 		echo $AWS_SECRET_ACCESS_KEY | dfs s3 key import bob bobs-key --user 7 --path bob; AWS_ACCESS_KEY_ID=bobs-key; `+
 		failsWith("dfs import s3://own part", "part/d/closed: .*cannot list")+"test -e part/f; dfs import s3://own part --exclude closed")

@@ -122,7 +122,7 @@ var table = []row{
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". internal/heuristic object client client/append client/fetch client/internal/session rpc proto/metapb internal/activity internal/wait"},
 	{"object/policy s3/lifecycle", ""},
-	{"s3/gateway", ". internal/redundancy s3/lifecycle object/policy object client client/files client/objects rpc proto/metapb internal/activity internal/input internal/socket internal/wait"},
+	{"s3/gateway", ". internal/redundancy s3/lifecycle object/policy object client client/files client/objects rpc proto/metapb proto/adminpb proto/mirrorpb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"mirror/tree", "."},
 	{"mirror/folder", ". client client/fetch mirror/tree internal/access internal/wait internal/workfolder"},

@@ -223,5 +223,5 @@ func halfResult(s *mirrorpb.Snapshot) string {
 	if at := s.GetRestoringAt(); len(at) > 0 {
 		target = fmt.Sprintf("%q in the source", at)
 	}
-	return "the copy has half the result of 'dfs backup restore' or 'dfs import': finish that, or remove the attribute trusted.dfs.restoring from " + target
+	return "the copy has half the result of a restore or an import: finish that, or remove the attribute trusted.dfs.restoring from " + target
 }
