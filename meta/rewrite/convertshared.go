@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/repair"
+	"dfs/meta/row"
 )
 
 // convertShared converts the bytes that files of the job share, once for all users that get the same layout. The walk does
@@ -25,7 +26,7 @@ func (c *conversion) convertShared(ctx context.Context) error {
 		done := 0
 		err = node.Frozen(func(v meta.View) (err error) {
 			rows, done, err = repair.UsersOf(ctx, v.EachExtentRow, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
-			if err == nil && !outside && sharesOutside(rows, files) {
+			if err == nil && !outside && c.now().Kind != row.JobRaise && sharesOutside(rows, files) {
 				outside, err = true, addOutside(ctx, v, chunks, files)
 			}
 			return err

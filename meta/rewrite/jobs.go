@@ -14,6 +14,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/repair"
+	"dfs/meta/row"
 	"dfs/proto/adminpb"
 )
 
@@ -78,6 +79,17 @@ func NewJobs(t *duty.Term, open OpenMover, change Change, restoring func(meta.Vi
 // Wake says that there is a new job.
 func (j *Jobs) Wake() { j.kick.Wake() }
 
+// KindOf returns the kind of job that a request names; 0 if the cluster has none such.
+func (j *Jobs) KindOf(name string) meta.JobKind {
+	switch {
+	case name == "convert":
+		return meta.JobConvert
+	case name == "raise" && j.group.Node().Level() >= meta.TrustLevel:
+		return row.JobRaise
+	}
+	return 0
+}
+
 // Run runs the jobs in the replicated state.
 func (j *Jobs) Run() {
 	for j.term.Context().Err() == nil {
@@ -103,7 +115,7 @@ func (j *Jobs) nextJob() (next *meta.Job, err error) {
 		next = nil
 		list, err := v.Jobs()
 		for i := range list {
-			if list[i].State == meta.JobRuns && list[i].Kind == meta.JobConvert {
+			if list[i].State == meta.JobRuns && (list[i].Kind == meta.JobConvert || list[i].Kind == row.JobRaise) {
 				next = &list[i]
 				break
 			}

@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/row"
 )
 
 // A file with several names has one policy. A conversion never lowers its redundancy below what any of its folders asks for.
@@ -12,6 +13,10 @@ import (
 // target returns the layout that a file gets in a folder, and how it is stored by that measure.
 func (c *conversion) target(ctx context.Context, read reading, m member) (dfs.Layout, storage, error) {
 	k, err := c.storageOf(read, m, m.layout)
+	if err == nil && c.now().Kind == row.JobRaise && m.layout.Parity() < k.layout.Parity() {
+		m.layout = k.layout
+		k, err = c.storageOf(read, m, m.layout)
+	}
 	if err != nil || k.links < 2 || m.layout.Parity() >= k.layout.Parity() {
 		return m.layout, k, err
 	}

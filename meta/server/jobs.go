@@ -148,14 +148,14 @@ func (s *Server) StartJob(ctx context.Context, req *adminpb.StartJobRequest) (*a
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if req.Kind != "convert" {
+	kind := l.jobs.KindOf(req.Kind)
+	if kind == 0 {
 		return nil, status.Errorf(codes.InvalidArgument, "no job of kind %.64q can be started", req.Kind)
-	}
-	if s.cfg.Mover == nil {
+	} else if s.cfg.Mover == nil {
 		return nil, status.Error(codes.Unimplemented, "this master does not convert files")
 	}
 	l.duties.FlushBriefly(ctx) // a mount may just have made files in the tree
-	job := meta.Job{Revision: 1, Kind: meta.JobConvert, State: meta.JobRuns, Ino: dfs.Ino(req.Ino), Path: req.Path, Started: s.now()}
+	job := meta.Job{Revision: 1, Kind: kind, State: meta.JobRuns, Ino: dfs.Ino(req.Ino), Path: req.Path, Started: s.now()}
 	for range startTries {
 		var list []meta.Job
 		var attr dfs.Attr
@@ -178,7 +178,7 @@ func (s *Server) StartJob(ctx context.Context, req *adminpb.StartJobRequest) (*a
 			return nil, status.Errorf(codes.InvalidArgument, "inode %d is neither a folder nor a file with a valid policy", job.Ino)
 		}
 		for i := range list {
-			if x := &list[i]; x.Ino == job.Ino && x.Layout == job.Layout && !x.State.Ended() {
+			if x := &list[i]; x.Ino == job.Ino && x.Kind == kind && x.Layout == job.Layout && !x.State.Ended() {
 				return &adminpb.StartJobReply{Id: strconv.FormatUint(x.ID, 10)}, nil
 			}
 			job.ID = max(job.ID, list[i].ID)

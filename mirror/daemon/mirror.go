@@ -239,9 +239,9 @@ func (w *worker) apply(ctx context.Context, from *site, d *snapshot.Delta, base 
 	return done, err
 }
 
-// convert has the cluster give the mirror's files the policies of their folders, while the rounds go on.
+// convert has the cluster give the mirror's files the safer policies of their folders, while the rounds go on.
 func (w *worker) convert(ctx context.Context) {
-	req := &adminpb.StartJobRequest{Kind: "convert", Ino: w.copy.Folder, Path: strings.ToValidUTF8(string(w.copy.Path), "?")}
+	req := &adminpb.StartJobRequest{Kind: "raise", Ino: w.copy.Folder, Path: strings.ToValidUTF8(string(w.copy.Path), "?")}
 	if _, err := callAdmin(ctx, w.home, adminpb.AdminClient.StartJob, req); err != nil {
 		w.state.Unheld = strings.ToValidUTF8(fmt.Sprintf("older files need 'dfs policy apply': %v", err), "?")
 	}

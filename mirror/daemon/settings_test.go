@@ -340,7 +340,9 @@ func TestOlderFilesOfAMirrorGetSaferPolicies(t *testing.T) {
 		check(source.fs.Rename(ctx, root, dfs.Ino(source.top), "large", safe, "large", 0))
 		follows("/top/safe/large")
 		check(source.fs.SetPolicy(ctx, root, raised, two))
+		check(source.fs.SetPolicy(ctx, root, safe, must(dfs.Copies(1))))
 		follows("/top/raised/f")
+		follows("/top/safe/large") // as at the source
 	})
 }
 

@@ -4888,7 +4888,7 @@ func (x *Job) GetError() string {
 
 type StartJobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`      // convert
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`      // convert; raise, which lowers the redundancy of no file
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`      // from the root of the file system, for people
 	Ino           uint64                 `protobuf:"varint,3,opt,name=ino,proto3" json:"ino,omitempty"`       // the folder, or file
 	Layout        uint32                 `protobuf:"varint,4,opt,name=layout,proto3" json:"layout,omitempty"` // of a file: the layout of its folder
