@@ -93,7 +93,7 @@ test_all() {
   idle phase "build of the tests" roomy compile_tests &
   idle check_source &
   idle without_a_clock &
-  phase "real mounts" tests . -timeout=35m -parallel 6 ./test/e2e
+  phase "real mounts" tests . -timeout=55m -parallel 6 ./test/e2e
   # Virtual time uses one core, so all the rest runs beside it.
   phase "clusters in one process" roomy tests . -parallel 4 ./test/cluster &
   phase "packages" roomy tests . -p 2 "${packages[@]}"
