@@ -253,7 +253,7 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	}
 	full := kp.fullServers()
 	repairing := kp.repairing(m, full)
-	lost := kp.chunks.lostGroups()
+	lost := kp.unreadableGroups(m)
 	kp.moves.cancelLost(lost)
 	active := kp.moves.keep(m)
 	waits := &Waits{}
@@ -290,6 +290,18 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 		return nil
 	}
 	return kp.advanceMoves(m)
+}
+
+// unreadableGroups counts the chunks of each group that cannot be read. An open one whose fsyncs await their replay counts too:
+// a move does not copy it, and the server that leaves may have the only whole copy of its last record.
+func (kp *Keeper) unreadableGroups(m *dfs.ClusterMap) map[dfs.PG]int {
+	groups := map[dfs.PG]int{}
+	if maps.Copy(groups, kp.chunks.lostGroups()); kp.cfg.Unreplayed != nil {
+		for pg := range kp.cfg.Unreplayed(m) {
+			groups[pg]++
+		}
+	}
+	return groups
 }
 
 // chunkServers lists the chunk servers that are alive and whose size gossip knows.
