@@ -102,7 +102,7 @@ func isBypassed(v meta.View, closed, folder dfs.Ino, missing string) (is bool, _
 	limited, limitedErr := certs.FirstLimited(v)
 	for area := range limited {
 		if !is && err == nil && missing == "" && area != closed {
-			err = eachUpward(v, area, func(in *row.Inode) (bool, error) { is = in.Ino == folder; return !is, nil })
+			is, err = liesIn(v, area, folder)
 		}
 	}
 	return is, cmp.Or(gateErr, targetErr, limitedErr, err)

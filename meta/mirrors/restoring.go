@@ -112,7 +112,7 @@ func overlapsRestore(v meta.View, snapshot uint64, folder dfs.Ino, below bool) (
 	err = v.EachEntry(meta.RestoringTable, 0, func(e meta.Entry) (bool, error) {
 		marked, err := isRestoring(then, dfs.Ino(e.Key))
 		if marked {
-			err = eachUpward(then, dfs.Ino(e.Key), func(in *row.Inode) (bool, error) { is = in.Ino == folder; return !is, nil })
+			is, err = liesIn(then, dfs.Ino(e.Key), folder)
 		}
 		return !is, err
 	})
@@ -131,6 +131,12 @@ func hasRestoreJob(v meta.View, folder dfs.Ino) (bool, error) {
 		return false, err
 	}
 	return history.IsRestoring(v, at)
+}
+
+// liesIn reports whether a folder is at or below another one.
+func liesIn(v meta.View, inner, outer dfs.Ino) (is bool, _ error) {
+	err := eachUpward(v, inner, func(in *row.Inode) (bool, error) { is = in.Ino == outer; return !is, nil })
+	return is, err
 }
 
 // eachUpward calls fn for a folder and those above it that the view has, until fn returns false.

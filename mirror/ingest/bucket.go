@@ -114,7 +114,10 @@ func (b *bucket) count(ctx context.Context, add func(int64)) error {
 
 func (b *bucket) feed(ctx context.Context, take func(*entry) error) error {
 	if b.gateway {
-		if err := cmp.Or(b.askUnfinished(ctx), b.nameClosed(ctx)); err != nil {
+		if err := b.askUnfinished(ctx); err != nil {
+			return err
+		}
+		if err := b.nameClosed(ctx); err != nil {
 			return err
 		}
 	}
