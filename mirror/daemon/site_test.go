@@ -172,6 +172,8 @@ func (s *testSite) await(id uint64, what string, so func(*mirrorpb.Copy) bool) *
 	for began, version := time.Now(), uint64(0); ; {
 		list := must(call(s.Context(), s.site, mirrorpb.MirrorsClient.List, &mirrorpb.ListRequest{After: version}))
 		if i := slices.IndexFunc(list.Copies, func(c *mirrorpb.Copy) bool { return c.Id == id && so(c) }); i >= 0 {
+			// The daemon stores a result before it tells the source. Virtual time passes only when that is done too.
+			time.Sleep(time.Millisecond)
 			return list.Copies[i]
 		} else if version = list.Version; time.Since(began) > 5*time.Minute {
 			s.Fatalf("no %s: %v", what, list)
