@@ -157,6 +157,21 @@ func (t *Table) Abandoned(c *Cut) (ids []dfs.SessionID) {
 	return ids
 }
 
+// unheardAfter is the time of two heartbeats.
+const unheardAfter = 2 * time.Second
+
+// Unheard lists the sessions that may have died with fsyncs that only a replay will find. One that rests has sent all.
+func (t *Table) Unheard() (ids []dfs.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, s := range t.sessions {
+		if s.state != sessionGone && !s.phase.Rests() && (!s.met || s.ends > 0 || time.Since(s.seen) > unheardAfter) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // Stuck lists the sessions that cannot end, because their intents cannot be read.
 func (t *Table) Stuck() (ids []dfs.SessionID) {
 	t.mu.Lock()

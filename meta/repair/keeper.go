@@ -49,8 +49,8 @@ type Config struct {
 	Hurries      func() bool // something was just freed whose space is needed now
 	// WithoutClasses names the clients of older versions.
 	WithoutClasses func(context.Context) (string, error)
-	// Unreplayed returns the groups with open chunks whose last fsyncs cannot be read yet. It may be nil.
-	Unreplayed func(*dfs.ClusterMap) map[dfs.PG]bool
+	// Stuck and Unheard are those of lease.Table. They may be nil.
+	Stuck, Unheard func() []dfs.SessionID
 	// CopyNeeds reports whether a restore of the metadata may still need bytes that have been dead since a time.
 	// urgent says that writers need the space.
 	CopyNeeds func(dead time.Time, urgent bool) bool

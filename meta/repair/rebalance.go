@@ -29,7 +29,7 @@ const (
 // move is one position of a placement group that goes from one server to another:
 //
 //  1. The new server copies the fragments of all sealed chunks. For a drain, it also reads them back.
-//  2. The move waits for unsealed chunks that have too few other fragments.
+//  2. The move waits for unsealed chunks that have too few other fragments, or whose session is silent: a replay needs all copies.
 //  3. A change of the map gives the new server the position in the group's home.
 //  4. The copies are reported as present, and the old server deletes its fragments.
 //
@@ -273,7 +273,7 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	if !repairing && active < movesAtOnce(m.Buckets) {
 		fresh, empty := wantedMoves(&kp.placed, m, filled, late)
 		if len(fresh) == 0 && active == 0 {
-			if empty == 0 && !due && len(late) == 0 { // a new level changes no epoch, and late may still name servers that are back
+			if empty == 0 && !due && len(late) == 0 { // a new level changes no epoch
 				*quiet = m.Epoch
 			}
 			return nil
@@ -296,10 +296,9 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 // a move does not copy it, and the server that leaves may have the only whole copy of its last record.
 func (kp *Keeper) unreadableGroups(m *dfs.ClusterMap) map[dfs.PG]int {
 	groups := map[dfs.PG]int{}
-	if maps.Copy(groups, kp.chunks.lostGroups()); kp.cfg.Unreplayed != nil {
-		for pg := range kp.cfg.Unreplayed(m) {
-			groups[pg]++
-		}
+	maps.Copy(groups, kp.chunks.lostGroups())
+	for pg := range kp.openGroups(m, kp.cfg.Stuck) {
+		groups[pg]++
 	}
 	return groups
 }
@@ -333,13 +332,13 @@ func (kp *Keeper) repairing(m *dfs.ClusterMap, full map[dfs.NodeID]bool) bool {
 
 // absent lists the servers that have been down so long that they are replaced.
 func (kp *Keeper) absent() map[dfs.NodeID]bool {
-	r := &kp.repairs
-	after := time.Duration(kp.group.Map().Setting("repair-after", int64(kp.cfg.RepairAfter)))
+	r, m := &kp.repairs, kp.group.Map()
+	after := time.Duration(m.Setting("repair-after", int64(kp.cfg.RepairAfter)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	late := map[dfs.NodeID]bool{}
 	for id, since := range r.away {
-		if time.Since(since) >= after {
+		if time.Since(since) >= after && !Serves(m, id) { // away lags behind the map
 			late[id] = true
 		}
 	}
@@ -413,7 +412,8 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return err
 	}
-	copied := kp.copiedMoves(confirmed)
+	silent := kp.openGroups(m, kp.cfg.Unheard)
+	copied := slices.DeleteFunc(kp.copiedMoves(confirmed), func(mv *move) bool { return silent[mv.pg] })
 	if len(copied) == 0 {
 		return nil
 	}

@@ -154,11 +154,26 @@ func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
 	}
 	st := kp.cautiousState(m, nil)
 	known, pinned := st.Epoch == m.Epoch, st.pinned
-	var unreplayed map[dfs.PG]bool
-	if kp.cfg.Unreplayed != nil {
-		unreplayed = kp.cfg.Unreplayed(m)
-	}
+	unreplayed := kp.openGroups(m, kp.cfg.Stuck)
 	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] && !unreplayed[pg] }
+}
+
+// openGroups returns the groups in which some sessions have open chunks.
+func (kp *Keeper) openGroups(m *dfs.ClusterMap, sessions func() []dfs.SessionID) map[dfs.PG]bool {
+	if sessions == nil {
+		return nil
+	}
+	groups := map[dfs.PG]bool{}
+	for _, id := range sessions() {
+		_ = kp.node.LocalRead(func(v meta.View) error { // a master that cannot read its rows changes no map
+			chunks, err := v.Unsealed(id)
+			for _, c := range chunks {
+				groups[c.ID.PG(m.Buckets)] = true
+			}
+			return err
+		})
+	}
+	return groups
 }
 
 // asked returns how many fragments a server is asked to restore. Servers of older versions name no number.

@@ -246,21 +246,6 @@ func (l *leadership) awaitsCopy(m *dfs.ClusterMap, c *meta.Chunk, copies []seale
 	return false
 }
 
-// unreplayed is repair.Config.Unreplayed.
-func (l *leadership) unreplayed(m *dfs.ClusterMap) map[dfs.PG]bool {
-	groups := map[dfs.PG]bool{}
-	for _, id := range l.leases.Stuck() {
-		_ = l.s.node.LocalRead(func(v meta.View) error { // a master that cannot read its rows changes no map
-			chunks, err := v.Unsealed(id)
-			for _, c := range chunks {
-				groups[c.ID.PG(m.Buckets)] = true
-			}
-			return err
-		})
-	}
-	return groups
-}
-
 // sealedCopy is what a server has of a chunk that the leader has sealed.
 type sealedCopy struct {
 	records   map[uint32]*chunkpb.IntentsReply_Record // with intents, by offset; nil when the server has not answered

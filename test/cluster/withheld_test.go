@@ -223,6 +223,35 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 	}
 }
 
+// The leader learns of a mount's death only when its session expires. A drain can end before that.
+func TestDrainKeepsTheLastFsyncsOfASilentMount(t *testing.T) {
+	inMemory(t, Options{Masters: 1, SessionTTL: 30 * time.Second}, func(t *testing.T, c *Cluster) {
+		a, data := user{t, "A", c.Client()}, content(1, 20_000)
+		layout, err := dfs.Copies(2)
+		c.ok(errors.Join(err, a.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout)))
+		f := a.file(dfs.RootIno, "wal")
+		for off := 0; off < len(data); off += 1000 {
+			a.syncs(f, data[off:off+1000], int64(off))
+		}
+		a.fs.Abandon()
+		var holders []string
+		for _, s := range c.chunks {
+			if c.held(s.name) > 0 {
+				holders = append(holders, s.name)
+			}
+		}
+		c.Kill(holders[0])
+		is(a, "rotten records", c.rot(c.Disk(holders[0]), "/", data[19_100:19_200]), 1)
+		c.Restart(holders[0])
+		time.Sleep(3 * time.Second)
+		c.ok(c.setServer(holders[1], adminpb.SetServerRequest_DRAIN))
+		time.Sleep(2 * time.Minute)
+		c.whole()
+		user{t, "B", c.Client()}.contents(f.Ino(), data)
+		is(a, "chunks of the drained server", c.held(holders[1]), 0)
+	})
+}
+
 func TestScheduleKeepsAMountedSnapshot(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		a, reader := user{t, "A", c.Client()}, c.Client()
