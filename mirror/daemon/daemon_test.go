@@ -67,7 +67,7 @@ func TestPlannedMoveLosesNothingAndSendsLittle(t *testing.T) {
 		target.c.Restart("master-1")
 		target.isReadOnly()
 		quota := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.top, BytesMax: new(int64(1 << 30))}
-		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, quota))
+		source.setQuota(quota)
 		check(source.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := adminpb.NewClassesClient(conn).SetAging(ctx, &adminpb.SetAgingRequest{Folder: source.top, Policy: "copies=1", AfterSeconds: 1e6})
 			return err
@@ -473,7 +473,7 @@ func TestIdleMirrorFollowsANewAuthorityOfItsSource(t *testing.T) {
 func TestSourceThatFitsTheQuotaOfItsMirrorAlwaysArrives(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx, top := t.Context(), dfs.Ino(source.top)
-		must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, BytesMax: new(int64(3 << 20))}))
+		target.setQuota(&adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, BytesMax: new(int64(3 << 20))})
 		for i, names := range [][2]string{{"large", "a"}, {"a", "large"}, {"large", "b"}} {
 			check(source.fs.Unlink(ctx, root, top, names[0]))
 			check(source.fs.Rename(ctx, root, top, "small"+strings.Repeat("+", i), top, "small"+strings.Repeat("+", i+1), 0))

@@ -190,7 +190,7 @@ func TestQuotasOfOwnersEndIfARootHasTakenThemOver(t *testing.T) {
 	withMirror(t, func(t *testing.T, s, _ *testSite, _ uint64) {
 		ctx := t.Context()
 		for kind, number := range map[adminpb.Quota_Kind]uint64{adminpb.Quota_USER: 7, adminpb.Quota_GROUP: 8, adminpb.Quota_DEFAULT_USER: 0} {
-			must(callAdmin(ctx, s.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: kind, Number: number, BytesSoft: new(int64(1 << 30))}))
+			s.setQuota(&adminpb.SetQuotaRequest{Kind: kind, Number: number, BytesSoft: new(int64(1 << 30))})
 		}
 		own := must(call(ctx, s.site, mirrorpb.MirrorsClient.Hold, &mirrorpb.HoldRequest{Follows: true, Path: []byte("/"), Look: true, Settings: true}))
 		for _, successor := range []dfs.Ino{dfs.Ino(s.top), dfs.RootIno} {
@@ -228,7 +228,7 @@ func TestSettingsFollowAMoveJustBeforeTheRound(t *testing.T) {
 		ctx, top := t.Context(), dfs.Ino(source.top)
 		dir := must(source.fs.MkdirAll(ctx, root, "/top/before/d", 0o755))
 		check(source.fs.Sync(ctx))
-		must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(dir.Ino), BytesMax: new(int64(1 << 30))}))
+		source.setQuota(&adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(dir.Ino), BytesMax: new(int64(1 << 30))})
 		source.whileSnapshotWaits(func() { check(source.fs.Rename(ctx, root, top, "before", top, "after", 0)) })
 		target.now(id)
 		if note, got := target.promote(id).Note, string(target.settings()); note != "" || !strings.Contains(got, "/after/d") {
@@ -257,9 +257,7 @@ func TestRejoinEndsTheBoundariesOfNestedQuotas(t *testing.T) {
 		ctx, folders := t.Context(), []string{"a", "a/x", "a/y", "b", "b/x", "b/x/deep", "c"}
 		for _, name := range folders {
 			req := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: source.mkdir("q/" + name), BytesMax: new(int64(1 << 30))}
-			for !must(callAdmin(ctx, source.site, adminpb.AdminClient.SetQuota, req)).Ready {
-				time.Sleep(time.Millisecond)
-			}
+			source.setQuota(req)
 			source.write("q/"+name+"/f", 1)
 		}
 		target.now(id)

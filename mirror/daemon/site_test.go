@@ -214,6 +214,13 @@ func (s *testSite) snapshots(by string) []*adminpb.Snapshot {
 	return slices.DeleteFunc(list, func(x *adminpb.Snapshot) bool { return !strings.HasPrefix(x.By, by) })
 }
 
+// setQuota returns when the limit applies, as the command does.
+func (s *testSite) setQuota(req *adminpb.SetQuotaRequest) {
+	for !must(callAdmin(s.Context(), s.site, adminpb.AdminClient.SetQuota, req)).Ready {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 func (s *testSite) warns(code string) bool {
 	return slices.ContainsFunc(must(s.c.Status()).Reasons, func(r *adminpb.HealthReason) bool { return r.Code == code })
 }

@@ -79,9 +79,7 @@ func TestHardLinkOverAnOlderBorderIsNamedAndNotDropped(t *testing.T) {
 		must(s.fs.Link(ctx, root, must(s.fs.Stat(ctx, "/top/linked")).Ino, other.Ino, "f"))
 		check(s.fs.Sync(ctx))
 		for _, folder := range []uint64{uint64(other.Ino), s.top} {
-			for !must(callAdmin(ctx, s.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: folder, BytesMax: new(int64(1 << 30))})).Ready {
-				time.Sleep(time.Second)
-			}
+			s.setQuota(&adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: folder, BytesMax: new(int64(1 << 30))})
 		}
 		s.start()
 		s.fails(s.backUp("secret"), `"linked"`)
@@ -226,7 +224,7 @@ func TestFullQuotaOfFilesStopsNoMoveAndNoPromotion(t *testing.T) {
 		must(source.fs.MkdirAll(ctx, root, "/top/d", 0o755))
 		target.now(id)
 		moved := must(target.fs.Lstat(ctx, "/top/d")).Ino
-		must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, FilesMax: new(int64(4))}))
+		target.setQuota(&adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: target.top, FilesMax: new(int64(4))})
 		check(source.fs.Rename(ctx, root, top, "d", top, "e", 0))
 		check(source.fs.Unlink(ctx, root, top, "small"))
 		must(source.fs.MkdirAll(ctx, root, "/top/new", 0o755))
@@ -270,9 +268,7 @@ func TestQuotaOfAUserStopsNoPromotion(t *testing.T) {
 		give("small")
 		target.now(id)
 		want := source.tree(0)
-		for !must(callAdmin(ctx, target.site, adminpb.AdminClient.SetQuota, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER, Number: 7, BytesMax: new(int64(1 << 20))})).Ready {
-			time.Sleep(time.Second)
-		}
+		target.setQuota(&adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER, Number: 7, BytesMax: new(int64(1 << 20))})
 		source.write("large", 1)
 		source.write("small", 2<<20)
 		target.fails(id, "quota")
