@@ -48,6 +48,13 @@ type rig struct {
 	lost, planned []string
 }
 
+var usualSettleTime = settleTime
+
+func TestMain(m *testing.M) {
+	settleTime = 30 * time.Millisecond // three ticks of the kernel's clock
+	m.Run()
+}
+
 // The cases share a cluster in real time, which the clock of the local disk needs.
 func TestJobs(t *testing.T) {
 	var st unix.Statfs_t
@@ -57,7 +64,7 @@ func TestJobs(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3})
 	must(c.Client().MkdirAll(t.Context(), root, "/to", 0o755)) // a restore that came first would make it private for all cases
 	for name, test := range map[string]func(*rig){
-		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
+		"trustsNoYoungCtime": trustsNoYoungCtime, "catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
 		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
@@ -121,6 +128,20 @@ func (r *rig) run(lost ...string) {
 	r.Helper()
 	r.is(r.try(), nil)
 	r.is(r.lost, lost)
+}
+
+// A direct write may still be under way, and its end changes no time.
+func trustsNoYoungCtime(r *rig) {
+	r.sh("echo old >f")
+	short := settleTime
+	defer func() { settleTime = short }()
+	settleTime = usualSettleTime
+	r.run()
+	settleTime = short // as if the later runs came minutes later
+	r.run()
+	r.is(r.Read, 4)
+	r.run()
+	r.is(r.Read, 0)
 }
 
 // hooked changes each entry before the sink sees it.

@@ -206,11 +206,12 @@ func syncByFiemap(fd int) error {
 	return nil
 }
 
-// settled reports whether another write would get another ctime. The clock of a file system has ticks of 10 ms, or of seconds.
-func settled(ctime dfs.Time) bool {
-	age := time.Since(ctime.Time())
-	return age > 3*time.Second || ctime.Nsec != 0 && age > 30*time.Millisecond
-}
+// settleTime is how long the bytes of a file may change without a new ctime. Linux sets that when a write begins, and no read waits
+// for a direct write. After this time it calls a task hung. That also covers coarse clocks. Tests shorten it.
+var settleTime = 2 * time.Minute
+
+// settled reports whether other bytes would come with another ctime.
+func settled(ctime dfs.Time) bool { return time.Since(ctime.Time()) > settleTime }
 
 func (f *localFile) findData(allocated int64) {
 	e := f.e

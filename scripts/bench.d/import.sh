@@ -29,6 +29,7 @@ import() {
   dfs_up "$work/dfs"
   local round name again column from=$work/source to=$work/dfs/mnt
   bench fill "$from" --files "$files" --mib $(((files + 999) / 1000))
+  sleep 121 # the second import would compare younger files again, and a real source has few of those
   for ((round = 1; round <= rounds; round++)); do
     printf 'round %s\n' "$round" >&2
     for again in '' ', again'; do
