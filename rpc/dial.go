@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"dfs/internal/wait"
 )
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) { return machineNames.dial(ctx, addr) }
@@ -75,10 +77,18 @@ func stepTime(ctx context.Context, usual time.Duration) time.Duration {
 	return usual
 }
 
+// redialMin is the least time between two connections. gRPC pauses only after a failed handshake, so it would spin on
+// a path that resets each connection just after that.
+const redialMin = 10 * time.Millisecond
+
 // awaitingAnswer bounds the last step of a connection. gRPC has only one bound for all steps.
 func awaitingAnswer(dial Dialer) Dialer {
 	var late atomic.Bool // the last attempt has run out of time
+	var made atomic.Pointer[time.Time]
 	return func(ctx context.Context, addr string) (net.Conn, error) {
+		if last := made.Load(); last != nil && !wait.For(ctx, redialMin-time.Since(*last)) {
+			return nil, ctx.Err()
+		}
 		if late.Load() {
 			ctx = context.WithValue(ctx, patientKey{}, true)
 		}
@@ -87,6 +97,7 @@ func awaitingAnswer(dial Dialer) Dialer {
 		if late.Store(err != nil && time.Since(began) >= connectTimeout); err != nil {
 			return nil, err
 		}
+		made.Store(&began)
 		setUserTimeout(conn) // gRPC does not see the socket below
 		c := &unanswered{Conn: conn}
 		timer := time.AfterFunc(stepTime(ctx, connectTimeout), func() {

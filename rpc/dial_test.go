@@ -172,3 +172,20 @@ func TestEachAddressOfANameHasAWholeStep(t *testing.T) {
 		}
 	})
 }
+
+func TestConnectionsThatBreakAtOnceAreSpacedOut(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		dial := awaitingAnswer(func(context.Context, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			return near, far.Close()
+		})
+		began := time.Now()
+		for i := range time.Duration(10) {
+			conn, err := dial(t.Context(), "peer")
+			if err != nil || time.Since(began) != i*redialMin {
+				t.Fatalf("connection %d after %v: %v", int(i), time.Since(began), err)
+			}
+			conn.Close()
+		}
+	})
+}
