@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/mirror/tree"
+	"dfs/object"
 )
 
 const (
@@ -131,11 +132,13 @@ func compareXattrs(ctx context.Context, fs *client.FS, ino dfs.Ino, want []tree.
 			var value []byte
 			if value, err = fs.GetXattr(ctx, root, ino, x.Name); bytes.Equal(value, x.Value) {
 				continue
+			} else if x.Name == object.DigestXattr { // one digest over another tells the masters that rsync has skipped the bytes
+				surplus = append(surplus, x.Name)
 			}
 		}
 		lacking = append(lacking, x)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !counts(name) || hasXattr(want, name) }), lacking, err
+	return append(surplus, slices.DeleteFunc(names, func(name string) bool { return !counts(name) || hasXattr(want, name) })...), lacking, err
 }
 
 func (w *writer) setXattrs(ctx context.Context, at place, ino dfs.Ino, want []tree.Xattr, counts func(string) bool) error {

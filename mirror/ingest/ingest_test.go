@@ -64,7 +64,8 @@ func TestJobs(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3})
 	must(c.Client().MkdirAll(t.Context(), root, "/to", 0o755)) // a restore that came first would make it private for all cases
 	for name, test := range map[string]func(*rig){
-		"trustsNoYoungCtime": trustsNoYoungCtime, "catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
+		"trustsNoYoungCtime": trustsNoYoungCtime, "takesTheNewDigestOfEqualBytes": takesTheNewDigestOfEqualBytes,
+		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,
 		"obeysChattr": obeysChattr, "keepsTheACLOfTheTarget": keepsTheACLOfTheTarget, "opensNoLeftoverOfAKill": opensNoLeftoverOfAKill,
@@ -142,6 +143,16 @@ func trustsNoYoungCtime(r *rig) {
 	r.is(r.Read, 4)
 	r.run()
 	r.is(r.Read, 0)
+}
+
+func takesTheNewDigestOfEqualBytes(r *rig) {
+	for _, etag := range []string{"aa", "bb"} {
+		digest := "2 5.000000000 " + etag
+		r.sh("echo x >f; touch -d @5 f; setfattr -n user.s3.digest -v '" + digest + "' f")
+		r.run()
+		r.is(must(r.fs.ListXattr(r.Context(), root, r.stat("f").Ino)), []string{"user.s3.digest"})
+		r.is(string(must(r.fs.GetXattr(r.Context(), root, r.stat("f").Ino, "user.s3.digest"))), digest)
+	}
 }
 
 // hooked changes each entry before the sink sees it.
