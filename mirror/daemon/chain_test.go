@@ -222,3 +222,22 @@ func TestFailbackWithAnExcludeRewritesNoFile(t *testing.T) {
 		}
 	})
 }
+
+func TestFailoverDuringAFailbackKeepsTheTimeOfTheFiles(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		began := target.promote(id).FreshNanos
+		target.write("new", 12<<20)
+		back := source.follow(target, true, 1<<20)
+		source.await(back, "progress", func(c *mirrorpb.Copy) bool { return c.State.Round.GetOff() > 0 })
+		source.promote(back)
+		again := target.follow(source, true, 0)
+		target.fails(again, "undoes changes")
+		target.order(again, mirrorpb.ControlRequest_ACCEPT)
+		target.has(target.now(again).Snapshot, source.tree(0))
+		for _, s := range target.snapshots("") {
+			if moment, err := mirrorpb.MomentOf(s.Name); err == nil && moment.Unix() < began/1e9 {
+				t.Errorf("%s is dated before the first round", s.Name)
+			}
+		}
+	})
+}

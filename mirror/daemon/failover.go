@@ -241,8 +241,9 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 		s.Undone = &mirrorpb.Pair{Source: undone.Own, Own: undone.Source}
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
-		s.Snapshot, s.Base, s.Excluded, s.Size = theirs.Base.Number, &mirrorpb.Snapshot{Number: theirs.Snapshot}, theirs.Excluded, theirs.Size
-		s.FreshNanos = theirs.Base.TimeNanos
+		s.Snapshot, s.FreshNanos, s.Excluded, s.Size = theirs.Base.Number, theirs.Base.TimeNanos, theirs.Excluded, theirs.Size
+		s.Base = proto.CloneOf(theirs.Base) // their copy has the same moment, and lacks the same
+		s.Base.Number, s.Base.Final, s.Base.BehindNanos, s.Base.Late = theirs.Snapshot, false, 0, false
 		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, c.Plan.Exclude)
 		if err != nil {
 			return err
