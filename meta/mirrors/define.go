@@ -293,7 +293,7 @@ func (l *Leader) demote(ctx context.Context, c *mirrorpb.Copy) (*mirrorpb.Copy, 
 		err = l.prepareFence(ctx, f, true)
 	}
 	if err == nil && c.Fence == mirrorpb.Copy_OPEN {
-		err = l.refuseLate(ctx, f)
+		err = cmp.Or(l.refuseLate(ctx, f), l.refuseHalfSource(ctx, c, f))
 	}
 	if err == nil {
 		_, err = l.update(c.Id, func(c *mirrorpb.Copy) error {

@@ -89,6 +89,15 @@ func (l *Leader) restoringAround(ctx context.Context, c *mirrorpb.Copy, top stri
 	return found, err
 }
 
+// refuseHalfSource comes before a demotion, after which nobody could finish a restore in the folder.
+func (l *Leader) refuseHalfSource(ctx context.Context, c *mirrorpb.Copy, f folder) error {
+	at, err := l.restoringAround(ctx, c, f.path)
+	if at != "" {
+		return refusef("%q stays as it is, because a restore or import into %.300q is not finished: finish that, or remove the attribute %s there", f.path, at, workfolder.RestoringXattr)
+	}
+	return err
+}
+
 // HasHalfRestore reports whether a folder overlaps such a target, today or in a snapshot.
 func (*Leader) HasHalfRestore(v meta.View, snapshot uint64, top dfs.Ino) (bool, error) {
 	return overlapsRestore(v, snapshot, top, true)

@@ -15,7 +15,8 @@ func TestHalfARestoreTakesNoGoodFilesAndStaysKnown(t *testing.T) {
 			failsWith("dfs backup restore $V/half fine --delete -y --allow-new-readers --id $(ls $V/half/snapshots)", "removes nothing")+"test -s fine/c/f; marked fine",
 		env+"export DFS_MASTERS="+a.addrs[0]+"; dfs auth require; dfs auth token --role mirror --path /q/half/a -o name >$V/token")
 	b.run(0, env+failsWith("dfs mirror add "+a.addrs[0]+" part --token-file $V/token", "half the result")+failsWith("dfs mirror promote part", "not finished")+"marked part")
-	a.run(0, env+"dfs backup restore $V/r q/half --only c -y; marked q/half",
+	a.run(0, failsWith("dfs mirror demote q/half/a --no-wait", "is not finished"),
+		env+"dfs backup restore $V/r q/half --only c -y; marked q/half",
 		env+"dfs backup restore $V/r q/half/b --only b -y; test $(stat -c %a q/half/b) = 755",
 		env+"dfs backup restore $V/r q/half -y --allow-new-readers; dfs backup now q/half")
 }
