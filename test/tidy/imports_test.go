@@ -125,7 +125,7 @@ var table = []row{
 	{"s3/gateway", ". internal/redundancy s3/lifecycle object/policy object client client/files client/objects rpc proto/metapb proto/adminpb proto/mirrorpb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"mirror/tree", "."},
-	{"mirror/folder", ". client client/fetch mirror/tree internal/access internal/wait internal/workfolder"},
+	{"mirror/folder", ". client client/fetch mirror/tree object internal/access internal/wait internal/workfolder"},
 	{"mirror/ingest", ". internal/workfolder object client mirror/* internal/* proto/adminpb proto/mirrorpb"},
 	{"mirror/cmd/*", ". auth client mirror/* internal/* rpc proto/mirrorpb"},
 	{"mirror/snapshot", ". object internal/access client client/fetch mirror/tree proto/mirrorpb"},
