@@ -22,6 +22,7 @@ import (
 type server struct {
 	objects map[string]string
 	cuts    atomic.Int32 // so many answers with a second piece break off
+	tagless bool         // it refuses to show tags
 	closed  string       // a folder that it hides as a gateway does
 }
 
@@ -61,8 +62,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "missing":
 		w.WriteHeader(http.StatusNotFound)
 		return
-	case query.Has("continuation-token"), key == "denied":
+	case query.Has("continuation-token"), key == "denied", query.Has("tagging") && s.tagless:
 		w.WriteHeader(http.StatusForbidden)
+		return
+	case query.Has("tagging"):
+		fmt.Fprint(w, "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>")
 		return
 	case query.Has("acl"):
 		grantee := cmp.Or(map[string]string{"public": "<URI>AllUsers</URI>"}[key], "<ID>me</ID>")
@@ -81,6 +85,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		data = strings.ToUpper(data)
 	case key == "rangeless":
 		r.Header.Del("Range")
+	case strings.HasPrefix(key, "tagged"):
+		w.Header().Set("X-Amz-Tagging-Count", "1")
 	case key == "locked":
 		w.Header().Set("X-Amz-Object-Lock-Mode", "COMPLIANCE")
 	case strings.HasPrefix(r.Header.Get("Range"), "bytes=4194304") && s.cuts.Add(-1) >= 0:
@@ -138,6 +144,16 @@ func survivesABadServer(r *rig) {
 		r.is(r.try() != nil, true)
 		r.is(r.names(""), "[locked old public slash]")
 	}
+}
+
+// A policy may deny by a tag.
+func copiesNoObjectWithoutItsTags(r *rig) {
+	r.serve(map[string]string{"tagged": "x"})
+	r.run()
+	r.serve(map[string]string{"tagged": "x", "tagged-later": "x"}).tagless = true
+	r.run("tagged", "tagged-later")
+	r.is(r.names(""), "[tagged]")
+	r.is(string(must(r.fs.GetXattr(r.Context(), root, r.stat("tagged").Ino, "user.s3.tags"))), "class=secret")
 }
 
 func namesAClosedFolder(r *rig) {

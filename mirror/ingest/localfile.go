@@ -18,6 +18,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/internal/workfolder"
 	"dfs/mirror/tree"
+	"dfs/object"
 )
 
 // localFile is a name in a folder of this machine.
@@ -279,7 +280,7 @@ func (f *localFile) readXattrs() error {
 		value, err := f.text(func(b []byte) (int, error) { return get(f.fd, name, b) })
 		switch e := f.e; {
 		case errors.Is(err, unix.ENODATA):
-		case err != nil && name == dfs.XattrAccessACL: // the mode alone could allow more
+		case err != nil && (name == dfs.XattrAccessACL || name == dfs.XattrDefaultACL || strings.HasPrefix(name, object.XattrPrefix)): // a copy without it could allow more
 			return err
 		case err != nil:
 			e.lacks = append(e.lacks, fmt.Errorf("the attribute %q: %w", name, err))

@@ -72,9 +72,8 @@ func (f *remoteFile) describe(ctx context.Context) error {
 	tags, err := f.client.GetObjectTagging(ctx, f.name, f.info.Key, minio.GetObjectTaggingOptions{})
 	if err = f.location().Explain(err); isFatal(err) {
 		return err
-	} else if err != nil {
-		e.lacks = append(e.lacks, fmt.Errorf("its tags: %w", err))
-		return nil
+	} else if err != nil { // a copy without them would escape a policy that denies by a tag
+		return fmt.Errorf("its tags: %w", err)
 	}
 	pairs := url.Values{}
 	for name, value := range tags.ToMap() {
