@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/format"
 	"dfs/internal/wait"
 	"dfs/internal/workfolder"
 	"dfs/meta"
@@ -58,7 +59,7 @@ func (l *Leader) raiseFences(all copies) {
 // bars reports whether a fence keeps a session from changing an inode.
 func (f *fences) bars(v meta.View, session dfs.SessionID, ino dfs.Ino, writeBack bool) (bool, error) {
 	in, err := v.InodeRow(ino.Real())
-	if in == nil {
+	if in == nil || in.IsFile() && in.Nlink == 0 && in.Rdev == format.HolderRdev {
 		return false, meta.FailureOf(err)
 	}
 	for area := in.Area; err == nil; area, err = v.AreaAbove(area) {
@@ -78,6 +79,10 @@ func (f *fences) refuses(v meta.View, session dfs.SessionID, op meta.Op, leased 
 	switch o := op.(type) {
 	case *meta.SetPolicy: // each cluster stores the bytes in its own way
 		return false, nil
+	case *meta.Create: // the leader moves shared bytes through a file in the root folder, which never gets a name
+		if o.Tmpfile && o.Excl && o.Rdev == format.HolderRdev && o.Parent == dfs.RootIno {
+			return false, nil
+		}
 	case *meta.CopyRange:
 		changes.Inodes = changes.Written
 	case *meta.StartTreeJob:

@@ -177,6 +177,9 @@ func (l *Leader) removeFormer(ctx context.Context, id uint64) {
 	}
 }
 
+// throughMax bounds Snapshot.Through, which is a part of the state of a copy.
+const throughMax = 16
+
 // judgeMirrors fails if a snapshot for a copy may have half a round of a mirror. It is only as fresh as the oldest mirror that it copies.
 func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, out *mirrorpb.HoldReply) error {
 	s := out.Created
@@ -193,7 +196,16 @@ func (l *Leader) judgeMirrors(ctx context.Context, c *mirrorpb.Copy, f folder, o
 		case !around && !inside || m.State.Rejoining: // which still has its own files
 		case m.State.FreshNanos == 0:
 			return refusef("the mirror %q has no whole copy of its source yet: wait for its first round, or --exclude it", at.path)
+		case contains(f.path, at.path) && slices.Contains(m.State.Base.GetThrough(), c.Id):
+			return refusef("the mirror %q has a copy of this mirror, so both would grow with each round: --exclude it", at.path)
 		default:
+			if s.Through = append(s.Through, m.Id); contains(f.path, at.path) {
+				s.Through = append(s.Through, m.State.Base.GetThrough()...)
+			}
+			s.Through = s.Through[:min(len(s.Through), throughMax)]
+			if around {
+				s.NewestBehindNanos = s.TimeNanos - m.State.Moment().UnixNano()
+			}
 			s.BehindNanos, s.Late = max(s.TimeNanos-m.State.FreshNanos, s.BehindNanos), s.Late || l.isLate(m)
 			s.Unflushed = s.Unflushed || m.State.Base.GetUnflushed()
 			s.Restoring = s.Restoring || m.State.Base.GetRestoring()

@@ -172,7 +172,7 @@ func (l *Leader) report(ctx context.Context, req *mirrorpb.ReportRequest) (*mirr
 // commit creates the snapshot of a mirror's round, and notes it in the state.
 func (l *Leader) commit(ctx context.Context, c *mirrorpb.Copy, s *mirrorpb.State, nonce uint64) error {
 	defer l.due.Wake()
-	name := mirrorpb.SnapshotName(time.Unix(0, s.FreshNanos))
+	name := mirrorpb.SnapshotName(s.Moment())
 	op := &meta.PutSnapshot{Name: name, By: meta.MirrorAuthor, Nonce: nonce, Area: areaAt(c.Folder), Unflushed: s.Base.Incomplete()}
 	for n := 2; ; n++ {
 		made, err := l.cfg.History.CreateForCopy(ctx, op, string(c.Path))

@@ -60,6 +60,7 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		}
 		to.Undone, unflushed, w.purged = w.common(), all[i].Unflushed, func(path string) { purged = path }
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, all[i].Name, moment.UnixNano(), nil, true
+		to.NewestNanos = to.FreshNanos
 		to.Settings = nil // the stored ones are for newer files, also if another order ends this promotion
 		if c.PromoteTo <= to.OtherExcluded {
 			to.Excluded = nil
@@ -242,8 +243,8 @@ func (w *worker) rejoin(ctx context.Context, r *round) error {
 	}
 	if followed && len(own.Kept) > 0 && otherOrigin(theirs.Origin, own.Origin) == "" {
 		s.Snapshot, s.FreshNanos, s.Excluded, s.Size = theirs.Base.Number, theirs.Base.TimeNanos, theirs.Excluded, theirs.Size
-		s.Base = proto.CloneOf(theirs.Base) // their copy has the same moment, and lacks the same
-		s.Base.Number, s.Base.Final, s.Base.BehindNanos, s.Base.Late = theirs.Snapshot, false, 0, false
+		was := theirs.Base // their copy has the same moment, and lacks the same
+		s.Base = &mirrorpb.Snapshot{Number: theirs.Snapshot, TimeNanos: was.TimeNanos, Unflushed: was.Unflushed, Restoring: was.Restoring, RestoringAt: was.RestoringAt}
 		unsent, err := w.home.delta(ctx, c.Folder, s.Snapshot, kept.Number, c.Plan.Exclude)
 		if err != nil {
 			return err

@@ -337,6 +337,7 @@ func (w *worker) end(ctx context.Context, r *round) error {
 	}
 	s.Base, s.FreshNanos, s.Backup, s.Excluded, s.Settings = r.to, r.began-max(r.to.BehindNanos, 0), r.backup, w.excluded(), hash(string(r.Settings))
 	s.Round, s.Torn, s.Doubted, s.Error, s.Failures, s.Last = nil, false, false, "", 0, w.copying.Swap(nil).progress()
+	s.NewestNanos = r.began - max(r.to.NewestBehindNanos, 0)
 	if !r.to.Incomplete() {
 		s.WholeNanos = s.FreshNanos
 	}

@@ -216,8 +216,10 @@ func (s *testSite) snapshots(by string) []*adminpb.Snapshot {
 
 // setQuota returns when the limit applies, as the command does.
 func (s *testSite) setQuota(req *adminpb.SetQuotaRequest) {
-	for !must(callAdmin(s.Context(), s.site, adminpb.AdminClient.SetQuota, req)).Ready {
-		time.Sleep(time.Millisecond)
+	for pause := time.Millisecond; !must(callAdmin(s.Context(), s.site, adminpb.AdminClient.SetQuota, req)).Ready; pause *= 2 {
+		if time.Sleep(pause); pause > time.Minute {
+			s.Fatalf("the quota does not get ready: %v", req)
+		}
 	}
 }
 

@@ -39,6 +39,9 @@ func (c *Change) OnlyLeads() bool {
 // BeganNanos returns when the last whole round began. Its files are older if the source is a mirror.
 func (s *State) BeganNanos() int64 { return s.FreshNanos + s.Base.GetBehindNanos() }
 
+// Moment names the snapshot of the last round. It is that of the newest files, so that going back to a time brings no later write.
+func (s *State) Moment() time.Time { return time.Unix(0, max(s.NewestNanos, s.FreshNanos)) }
+
 // Incomplete reports whether files may be short or missing in a snapshot.
 func (s *Snapshot) Incomplete() bool { return s.GetUnflushed() || s.GetRestoring() }
 

@@ -1271,17 +1271,19 @@ func (x *Origin) GetRestores() uint64 {
 }
 
 type Snapshot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	TimeNanos     int64                  `protobuf:"varint,2,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"`
-	Unflushed     bool                   `protobuf:"varint,3,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                        // it lacks the last changes of a late mount
-	Final         bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`                                // the folder was demoted by then
-	BehindNanos   int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"` // the folder is in a mirror, which had this age
-	Late          bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                  // and was late
-	Restoring     bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                        // it has half the result of a restore from a backup, or of an import
-	RestoringAt   []byte                 `protobuf:"bytes,8,opt,name=restoring_at,json=restoringAt,proto3" json:"restoring_at,omitempty"`  // the path of that target from the top, if it is not above
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Number            uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	TimeNanos         int64                  `protobuf:"varint,2,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"`
+	Unflushed         bool                   `protobuf:"varint,3,opt,name=unflushed,proto3" json:"unflushed,omitempty"`                                            // it lacks the last changes of a late mount
+	Final             bool                   `protobuf:"varint,4,opt,name=final,proto3" json:"final,omitempty"`                                                    // the folder was demoted by then
+	BehindNanos       int64                  `protobuf:"varint,5,opt,name=behind_nanos,json=behindNanos,proto3" json:"behind_nanos,omitempty"`                     // the age of the oldest mirror that overlaps the folder
+	Late              bool                   `protobuf:"varint,6,opt,name=late,proto3" json:"late,omitempty"`                                                      // and was late
+	Restoring         bool                   `protobuf:"varint,7,opt,name=restoring,proto3" json:"restoring,omitempty"`                                            // it has half the result of a restore from a backup, or of an import
+	RestoringAt       []byte                 `protobuf:"bytes,8,opt,name=restoring_at,json=restoringAt,proto3" json:"restoring_at,omitempty"`                      // the path of that target from the top, if it is not above
+	NewestBehindNanos int64                  `protobuf:"varint,9,opt,name=newest_behind_nanos,json=newestBehindNanos,proto3" json:"newest_behind_nanos,omitempty"` // as behind_nanos, but of the newest files: 0 unless the whole folder is in a mirror
+	Through           []uint64               `protobuf:"fixed64,10,rep,packed,name=through,proto3" json:"through,omitempty"`                                       // mirrors, in any cluster, whose files it has
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
@@ -1366,6 +1368,20 @@ func (x *Snapshot) GetRestoring() bool {
 func (x *Snapshot) GetRestoringAt() []byte {
 	if x != nil {
 		return x.RestoringAt
+	}
+	return nil
+}
+
+func (x *Snapshot) GetNewestBehindNanos() int64 {
+	if x != nil {
+		return x.NewestBehindNanos
+	}
+	return 0
+}
+
+func (x *Snapshot) GetThrough() []uint64 {
+	if x != nil {
+		return x.Through
 	}
 	return nil
 }
@@ -1892,6 +1908,7 @@ type State struct {
 	Patterns      [][]byte               `protobuf:"bytes,36,rep,name=patterns,proto3" json:"patterns,omitempty"`                                    // those of excluded, if they are short
 	MayOpen       bool                   `protobuf:"varint,30,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`                      // an admin has accepted that the mirror is open, and its source is below a closed folder
 	OpenFor       []byte                 `protobuf:"bytes,37,opt,name=open_for,json=openFor,proto3" json:"open_for,omitempty"`                       // hash of the gates_above for which may_open holds
+	NewestNanos   int64                  `protobuf:"varint,39,opt,name=newest_nanos,json=newestNanos,proto3" json:"newest_nanos,omitempty"`          // as fresh_nanos, but of the newest files. They differ if the source contains a mirror
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2183,6 +2200,13 @@ func (x *State) GetOpenFor() []byte {
 		return x.OpenFor
 	}
 	return nil
+}
+
+func (x *State) GetNewestNanos() int64 {
+	if x != nil {
+		return x.NewestNanos
+	}
+	return 0
 }
 
 // Pair is two snapshots with the same tree.
@@ -4087,7 +4111,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06Origin\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x1a\n" +
-	"\brestores\x18\x03 \x01(\x04R\brestores\"\xed\x01\n" +
+	"\brestores\x18\x03 \x01(\x04R\brestores\"\xb7\x02\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
@@ -4097,7 +4121,10 @@ const file_mirror_proto_rawDesc = "" +
 	"\fbehind_nanos\x18\x05 \x01(\x03R\vbehindNanos\x12\x12\n" +
 	"\x04late\x18\x06 \x01(\bR\x04late\x12\x1c\n" +
 	"\trestoring\x18\a \x01(\bR\trestoring\x12!\n" +
-	"\frestoring_at\x18\b \x01(\fR\vrestoringAt\"\x9f\a\n" +
+	"\frestoring_at\x18\b \x01(\fR\vrestoringAt\x12.\n" +
+	"\x13newest_behind_nanos\x18\t \x01(\x03R\x11newestBehindNanos\x12\x18\n" +
+	"\athrough\x18\n" +
+	" \x03(\x06R\athrough\"\x9f\a\n" +
 	"\x04Copy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.mirror.v1.Copy.KindR\x04kind\x12\x16\n" +
@@ -4168,7 +4195,7 @@ const file_mirror_proto_rawDesc = "" +
 	"\bverifies\x18\x02 \x01(\x04R\bverifies\x12\x1a\n" +
 	"\bpromotes\x18\x03 \x01(\x04R\bpromotes\x12\x18\n" +
 	"\aaccepts\x18\x04 \x01(\x04R\aaccepts\x12\x14\n" +
-	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xae\n" +
+	"\x05edits\x18\x05 \x01(\x04R\x05edits\"\xd1\n" +
 	"\n" +
 	"\x05State\x12-\n" +
 	"\x06origin\x18\x01 \x01(\v2\x15.dfs.mirror.v1.OriginR\x06origin\x12+\n" +
@@ -4214,7 +4241,8 @@ const file_mirror_proto_rawDesc = "" +
 	"\x06undone\x18# \x01(\v2\x13.dfs.mirror.v1.PairR\x06undone\x12\x1a\n" +
 	"\bpatterns\x18$ \x03(\fR\bpatterns\x12\x19\n" +
 	"\bmay_open\x18\x1e \x01(\bR\amayOpen\x12\x19\n" +
-	"\bopen_for\x18% \x01(\fR\aopenFor\"j\n" +
+	"\bopen_for\x18% \x01(\fR\aopenFor\x12!\n" +
+	"\fnewest_nanos\x18' \x01(\x03R\vnewestNanos\"j\n" +
 	"\bQuestion\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
