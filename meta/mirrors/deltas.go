@@ -79,6 +79,8 @@ func (l *Leader) Answer(ctx context.Context, cred dfs.Cred, folder dfs.Ino, ques
 		return &mirrorpb.DeltaReply{}, l.noteRestore(ctx, cred, folder)
 	} else if req.Unfinished {
 		return &mirrorpb.DeltaReply{}, l.refuseUnfinished(ctx, folder, string(req.Prefix))
+	} else if req.Versioned {
+		return &mirrorpb.DeltaReply{}, l.refuseVersionsBelow(ctx, cred, folder, req.Exclude)
 	} else if req.Flush {
 		return &mirrorpb.DeltaReply{}, l.flushFor(ctx, cred, folder)
 	}

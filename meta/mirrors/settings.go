@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/exclude"
 	"dfs/meta"
 	"dfs/meta/aging"
 	"dfs/meta/delta"
@@ -177,6 +178,18 @@ func (l *Leader) refuseVersions(ctx context.Context, f folder) error {
 		return refusef("%q overlaps a bucket with versions, and cannot become a mirror: choose a new folder elsewhere", f.path)
 	}
 	return err
+}
+
+// refuseVersionsBelow fails with EBUSY if an import of a folder through a mount would leave versions behind.
+func (l *Leader) refuseVersionsBelow(ctx context.Context, cred dfs.Cred, folder dfs.Ino, patterns [][]byte) error {
+	if exclude.Check(patterns) != nil {
+		return dfs.EINVAL
+	}
+	return l.refuseIf(ctx, cred, folder, func(v meta.View, top dfs.Ino) (bool, error) {
+		s, c := &mirrorpb.Settings{}, &mirrorpb.Copy{Plan: &mirrorpb.Plan{Exclude: patterns}}
+		err := addVersioned(v, top, delta.Paths(v, top, ctx.Err), s)
+		return slices.ContainsFunc(s.Versioned, func(at []byte) bool { return copied(c, "/", string(at)) }), err
+	})
 }
 
 // settingsEntries returns the changes that store the settings of a mirror's source.

@@ -72,7 +72,12 @@ func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
 	movable.Protections = 0
 	w.noteLink(r, &a)
 	w.staged = append(w.staged, File{r, ino})
-	w.afterSync = append(w.afterSync, func() error { return at.wrap(w.giveName(ctx, at, ino, r.Protections)) })
+	w.afterSync = append(w.afterSync, func() error {
+		if err := w.narrowVersion(ctx, at, &r.Inode); err != nil {
+			return at.wrap(err)
+		}
+		return at.wrap(w.giveName(ctx, at, ino, r.Protections))
+	})
 	return w.finishSoon(ctx, at, ino, &movable, true)
 }
 

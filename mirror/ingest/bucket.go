@@ -28,6 +28,7 @@ type bucket struct {
 	client       *minio.Client
 	name, prefix string
 	noACLs       atomic.Bool // the server has none, or does not show them
+	versioned    atomic.Bool // an object has had a version id
 	gateway      bool        // the server is a dfs
 
 	listed  uint64      // the sum of sumOf over the walk
@@ -181,7 +182,7 @@ func (b *bucket) nameOldVersions(ctx context.Context) {
 	}
 	if old > 0 {
 		b.lose(".", fmt.Errorf("%s of objects", text.Count(old, "old version")))
-	} else if err != nil && versioning.Status != "" {
+	} else if err != nil && (versioning.Status != "" || b.versioned.Load()) {
 		b.lose(".", fmt.Errorf("any old versions of objects: %w", err))
 	} else if err != nil {
 		b.note("old versions are not imported, and the bucket does not say whether it has any: %v", b.location().Explain(err))

@@ -50,6 +50,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		next, _ := object.Cut(s.closed[len(prefix):])
 		fmt.Fprintf(w, "<ListBucketResult><CommonPrefixes><Prefix>%s</Prefix></CommonPrefixes></ListBucketResult>", prefix+next)
 		return
+	case query.Has("versioning") && s.objects["numbered"] != "":
+		w.WriteHeader(http.StatusForbidden)
+		return
 	case query.Has("versioning"):
 		fmt.Fprint(w, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
 		return
@@ -87,6 +90,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Range")
 	case strings.HasPrefix(key, "tagged"):
 		w.Header().Set("X-Amz-Tagging-Count", "1")
+	case key == "numbered":
+		w.Header().Set("X-Amz-Version-Id", "2")
 	case key == "locked":
 		w.Header().Set("X-Amz-Object-Lock-Mode", "COMPLIANCE")
 	case strings.HasPrefix(r.Header.Get("Range"), "bytes=4194304") && s.cuts.Add(-1) >= 0:
@@ -144,6 +149,12 @@ func survivesABadServer(r *rig) {
 		r.is(r.try() != nil, true)
 		r.is(r.names(""), "[locked old public slash]")
 	}
+}
+
+func namesVersionsThatItCannotList(r *rig) {
+	r.serve(map[string]string{"numbered": "x"})
+	r.run(".")
+	r.is(r.read("numbered"), "x")
 }
 
 // A policy may deny by a tag.

@@ -64,7 +64,7 @@ func TestJobs(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3})
 	must(c.Client().MkdirAll(t.Context(), root, "/to", 0o755)) // a restore that came first would make it private for all cases
 	for name, test := range map[string]func(*rig){
-		"trustsNoYoungCtime": trustsNoYoungCtime, "copiesNoObjectWithoutItsTags": copiesNoObjectWithoutItsTags, "takesTheNewDigestOfEqualBytes": takesTheNewDigestOfEqualBytes,
+		"trustsNoYoungCtime": trustsNoYoungCtime, "namesVersionsThatItCannotList": namesVersionsThatItCannotList, "copiesNoObjectWithoutItsTags": copiesNoObjectWithoutItsTags, "takesTheNewDigestOfEqualBytes": takesTheNewDigestOfEqualBytes,
 		"catchesUp": catchesUp, "deletesWithCare": deletesWithCare, "leavesAChangingFileOut": leavesAChangingFileOut, "goesOnWithinAFile": goesOnWithinAFile,
 		"namesNoWrongCopy": namesNoWrongCopy, "findsHolesByZeros": findsHolesByZeros, "keepsTheRate": keepsTheRate, "restores": restores,
 		"hidesAPrivateFolder": hidesAPrivateFolder, "namesObjects": namesObjects, "survivesABadServer": survivesABadServer, "seesStoresIntoAMapping": seesStoresIntoAMapping,

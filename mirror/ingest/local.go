@@ -3,6 +3,7 @@ package ingest
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -14,10 +15,13 @@ import (
 	"sync"
 	"time"
 
+	"dfs"
+
 	"golang.org/x/sys/unix"
 
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
+	"dfs/proto/mirrorpb"
 )
 
 // local is a folder of this machine. Each call names one entry of an open folder, so no rename and no symlink leads outside.
@@ -80,6 +84,9 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 				if e.err = l.checkMounts(); l.inUnfinished(e) && !slices.Contains(e.lacks, errRestoring) {
 					e.lacks = append(e.lacks, errRestoring)
 				}
+				if l.hidesVersions(e) {
+					e.lacks = append(e.lacks, errors.New("any old versions and locks of objects, which a mount does not show"))
+				}
 			}
 			if e.Kind == tree.Enter && e.err == nil {
 				e.err = l.findOld(ctx, e)
@@ -90,6 +97,18 @@ func (l *local) feed(ctx context.Context, take func(*entry) error) error {
 		})
 		return ctx.Err()
 	}, take)
+}
+
+// hidesVersions reports whether the open top is on a mount of dfs, and overlaps a bucket with versions.
+func (l *local) hidesVersions(top *entry) bool {
+	if l.mounts.of(top.device).Type != "fuse.dfs" || top.open == nil {
+		return false
+	}
+	req := &mirrorpb.DeltaRequest{Versioned: true, Exclude: l.Exclude}
+	if len(dfs.XattrAsk)+base64.RawURLEncoding.EncodedLen(len(questionOf(req))) > dfs.XattrNameMax {
+		req.Exclude = nil
+	}
+	return mountSays(top.open.fd, req)
 }
 
 func (l *local) count(ctx context.Context, add func(int64)) error {

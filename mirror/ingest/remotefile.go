@@ -153,6 +153,10 @@ func (f *remoteFile) setHeaders(header http.Header) {
 		switch name {
 		case "content-type", "content-encoding", "content-disposition", "content-language", "cache-control", "expires":
 			f.set(object.XattrPrefix+name, value)
+		case "x-amz-version-id":
+			if value != "null" {
+				f.versioned.Store(true)
+			}
 		case "x-amz-website-redirect-location":
 			f.set(object.XattrPrefix+"redirect", value)
 		case "x-amz-object-lock-mode", "x-amz-object-lock-legal-hold", "x-amz-missing-meta":

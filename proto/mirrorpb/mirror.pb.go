@@ -457,6 +457,7 @@ type DeltaRequest struct {
 	Unfinished    bool                   `protobuf:"varint,14,opt,name=unfinished,proto3" json:"unfinished,omitempty"`                     // by a mount: no changes, but EBUSY if the top is such a target, or lies in one
 	Bypass        *Bypass                `protobuf:"bytes,16,opt,name=bypass,proto3" json:"bypass,omitempty"`                              // by root: no changes, but EBUSY if a mount, an S3 key or a bucket gets around a closed folder
 	Prefix        []byte                 `protobuf:"bytes,17,opt,name=prefix,proto3" json:"prefix,omitempty"`                              // with unfinished, by a gateway: "/" and the prefix of a listing. Targets below that count too
+	Versioned     bool                   `protobuf:"varint,18,opt,name=versioned,proto3" json:"versioned,omitempty"`                       // by root: no changes, but EBUSY if the top, or a folder in it that is not excluded, keeps versions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +602,13 @@ func (x *DeltaRequest) GetPrefix() []byte {
 		return x.Prefix
 	}
 	return nil
+}
+
+func (x *DeltaRequest) GetVersioned() bool {
+	if x != nil {
+		return x.Versioned
+	}
+	return false
 }
 
 type Bypass struct {
@@ -4003,7 +4011,7 @@ var File_mirror_proto protoreflect.FileDescriptor
 
 const file_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\fmirror.proto\x12\rdfs.mirror.v1\"\xeb\x03\n" +
+	"\fmirror.proto\x12\rdfs.mirror.v1\"\x89\x04\n" +
 	"\fDeltaRequest\x12\x10\n" +
 	"\x03top\x18\x01 \x01(\x04R\x03top\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -4023,7 +4031,8 @@ const file_mirror_proto_rawDesc = "" +
 	"unfinished\x18\x0e \x01(\bR\n" +
 	"unfinished\x12-\n" +
 	"\x06bypass\x18\x10 \x01(\v2\x15.dfs.mirror.v1.BypassR\x06bypass\x12\x16\n" +
-	"\x06prefix\x18\x11 \x01(\fR\x06prefixJ\x04\b\x0f\x10\x10\":\n" +
+	"\x06prefix\x18\x11 \x01(\fR\x06prefix\x12\x1c\n" +
+	"\tversioned\x18\x12 \x01(\bR\tversionedJ\x04\b\x0f\x10\x10\":\n" +
 	"\x06Bypass\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\x04R\x06closed\x12\x18\n" +
 	"\amissing\x18\x02 \x01(\fR\amissing\"\x1e\n" +
