@@ -15,10 +15,9 @@ import (
 	"sync"
 	"time"
 
-	"dfs"
-
 	"golang.org/x/sys/unix"
 
+	"dfs"
 	"dfs/mirror/folder"
 	"dfs/mirror/tree"
 	"dfs/proto/mirrorpb"
