@@ -2,18 +2,22 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/client"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // keptAs counts the extents of a file with a layout, and those without it.
@@ -180,4 +184,33 @@ func TestFilesAreConvertedThoughAServerWasRemoved(t *testing.T) {
 		}
 	}
 	c.readAll(files)
+}
+
+// Callers go on after ESTALE, but take EIO for damage.
+func TestFileThatIsRemovedDuringItsConversionIsStale(t *testing.T) {
+	t.Parallel()
+	c, ctx := Start(t, Options{ChunkServers: 3}), t.Context()
+	fs := c.Client()
+	if err := fs.WriteFile(ctx, root, "/f", bytes.Repeat([]byte("x"), 10*dfs.RecordBytes), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	attr, err := fs.Stat(ctx, "/f")
+	if err := errors.Join(err, fs.Close()); err != nil {
+		t.Fatal(err)
+	}
+	other := c.Client()
+	remove := sync.OnceValue(func() error {
+		err := other.Unlink(ctx, root, dfs.RootIno, "f")
+		for end := time.Now().Add(time.Minute); err == nil && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+			err = c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				reply, err := metapb.NewMetaClient(conn).Extents(ctx, &metapb.ExtentsRequest{Ino: uint64(attr.Ino), Limit: 1})
+				return cmp.Or(err, dfs.Errno(reply.GetErrno()).Err())
+			})
+		}
+		return err
+	})
+	one, _ := dfs.Copies(1)
+	if _, err := c.Client().Convert(ctx, attr.Ino, one, func(uint64) { _ = remove() }); !errors.Is(err, dfs.ESTALE) {
+		t.Errorf("conversion: %v; removal: %v", err, remove())
+	}
 }

@@ -41,7 +41,9 @@ func (mv *Mover) ConvertBytes(ctx context.Context, attr *dfs.Attr, layout dfs.La
 		m.file = mv.App.NewFile(attr.Ino, m)
 		err := m.all(ctx, attr.Ino)
 		sum.Bytes, sum.Left = sum.Bytes+m.moved, m.other
-		if err != nil || m.other == 0 {
+		if errors.Is(err, appender.ErrGone) { // no write is lost, so it is no EIO
+			return sum, fmt.Errorf("inode %d has been removed: %w", attr.Ino, dfs.ESTALE)
+		} else if err != nil || m.other == 0 {
 			return sum, err
 		}
 		if err := ctx.Err(); err != nil {
