@@ -16,6 +16,7 @@ import (
 	"dfs/meta/certs"
 	"dfs/meta/delta"
 	"dfs/meta/history"
+	"dfs/meta/query"
 	"dfs/meta/row"
 	"dfs/object"
 	"dfs/object/policy"
@@ -219,8 +220,8 @@ func addNewer(v meta.View, req *mirrorpb.GrantsRequest, out *mirrorpb.GrantsRepl
 	return err
 }
 
-// refuseTenants fails for a promotion to an earlier round, in which a granted path may have been another tenant's, or a
-// published folder private.
+// refuseTenants fails for a promotion to an earlier round, in which a granted path may have been another tenant's, or an
+// open or published folder private.
 func (l *Leader) refuseTenants(ctx context.Context, c *mirrorpb.Copy, req *mirrorpb.ControlRequest) error {
 	if req.Snapshot == 0 || req.Snapshot == c.State.Snapshot || req.Snapshot == c.PromoteTo {
 		return nil
@@ -231,6 +232,14 @@ func (l *Leader) refuseTenants(ctx context.Context, c *mirrorpb.Copy, req *mirro
 	}
 	if err = cmp.Or(err, l.refuseIf(ctx, dfs.Cred{}, dfs.Ino(c.Folder), isPublished)); errors.Is(err, dfs.EBUSY) {
 		return refusef("%q overlaps a bucket of this cluster whose policy admits guests, who would get the files of then: remove that policy first", c.Path)
+	} else if err != nil || req.Force {
+		return err
 	}
-	return err
+	return l.group.ReadLong(ctx, func(v meta.View) error {
+		who, err := query.NewReaderAbove(v, req.Snapshot, dfs.Ino(c.Folder))
+		if who != "" {
+			return refusef("%s would get the files of then, which a folder above %q prevented at that time: close it again, or add --allow-new-readers", who, c.Path)
+		}
+		return err
+	})
 }

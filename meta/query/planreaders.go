@@ -37,6 +37,16 @@ func (p *planner) newReader(at meta.Target, old *dfs.Attr) (string, error) {
 	return access.NewReader(then, append(now, then[len(then)-missing:]...), target), err
 }
 
+// NewReaderAbove names somebody whom the folders above a folder kept from it in a snapshot, and let in today.
+func NewReaderAbove(v meta.View, snapshot uint64, folder dfs.Ino) (string, error) {
+	now, err := gatesTo(v, folder)
+	then, thenErr := gatesTo(v.At(snapshot), folder)
+	if err = cmp.Or(err, thenErr); err != nil {
+		return "", err
+	}
+	return access.NewReader(then[:len(then)-1], now[:len(now)-1], then[len(then)-1]), nil
+}
+
 // gatesTo lists the permissions from the root to a folder. Of a file, which knows no folder, it has only its own.
 func gatesTo(v meta.View, ino dfs.Ino) (list []access.Gate, err error) {
 	in, err := v.ExistingInode(ino)

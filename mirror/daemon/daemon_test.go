@@ -195,7 +195,8 @@ func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
 			}
 			source.write("large", 2<<20)
 		}
-		target.has(target.now(id).Snapshot, source.tree(0))
+		newest, later := target.now(id).Snapshot, source.tree(0)
+		target.has(newest, later)
 		time.Sleep(time.Minute)
 		if list := target.snapshots(meta.MirrorAuthor); len(list) != 4 || !target.warns("MIRROR_REPLACED") {
 			t.Errorf("want three spared snapshots and the newest, and a note: %v", list)
@@ -212,6 +213,8 @@ func TestSourceCannotRemoveTheHistoryOfItsMirror(t *testing.T) {
 		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: good}))
 		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
 		target.has(0, want)
+		time.Sleep(time.Minute)
+		target.has(newest, later)
 	})
 }
 

@@ -58,6 +58,11 @@ func (w *worker) tryPromote(ctx context.Context, encoded []byte) error {
 		if encoded, dropped, err = w.withoutMoved(ctx, all, encoded); err != nil {
 			return err
 		}
+		if len(to.Settings) > 0 { // no earlier try has gone back, so this is the newest round, and maybe the only copy of its changes
+			if _, err := callAdmin(ctx, w.home, adminpb.AdminClient.HoldSnapshot, &adminpb.HoldSnapshotRequest{Number: to.Snapshot}); err != nil {
+				return err
+			}
+		}
 		to.Undone, unflushed, w.purged = w.common(), all[i].Unflushed, func(path string) { purged = path }
 		to.Snapshot, to.SnapshotName, to.FreshNanos, to.Base, to.Torn = c.PromoteTo, all[i].Name, moment.UnixNano(), nil, true
 		to.NewestNanos = to.FreshNanos

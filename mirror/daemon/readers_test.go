@@ -414,6 +414,26 @@ func (s *testSite) publish(at string) {
 	}))
 }
 
+func TestEarlierRoundIsNotPromotedBelowAnOpenedFolder(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx := t.Context()
+		roundBelow := func(mode uint32) uint64 {
+			must(target.fs.SetAttr(ctx, root, dfs.RootIno, client.SetAttr{Mode: &mode}))
+			check(target.fs.Sync(ctx))
+			source.write("small", int(mode))
+			return target.now(id).Snapshot
+		}
+		req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: roundBelow(0o700)}
+		roundBelow(0o755)
+		if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Control, req); !strings.Contains(fmt.Sprint(err), "--allow-new-readers") {
+			t.Errorf("the promotion of an earlier round: %v", err)
+		}
+		req.Force = true
+		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, req))
+		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })
+	})
+}
+
 func TestGuestsGetNoOtherFilesByAFailover(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: target.now(id).Snapshot}

@@ -3324,7 +3324,7 @@ type ControlRequest struct {
 	Copy          uint64                 `protobuf:"fixed64,1,opt,name=copy,proto3" json:"copy,omitempty"`
 	Verb          ControlRequest_Verb    `protobuf:"varint,2,opt,name=verb,proto3,enum=dfs.mirror.v1.ControlRequest_Verb" json:"verb,omitempty"`
 	Snapshot      uint64                 `protobuf:"varint,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // to promote; 0: the newest
-	Force         bool                   `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`       // remove a mirror in the middle of a round
+	Force         bool                   `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`       // remove a mirror in the middle of a round, or promote for new readers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

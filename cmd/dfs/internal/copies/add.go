@@ -230,7 +230,7 @@ The token comes from 'dfs auth token --role mirror --path FOLDER' at the source.
 	f.StringVar(&from, "from", "/", "the source's folder, within that of the token")
 	f.BoolVar(&rejoin, "rejoin", false, "FOLDER was the source of that folder: keep its files in a snapshot, and follow")
 	f.BoolVar(&force, "force", false, "rejoin a source that was no mirror of FOLDER; 'dfs mirror accept' must follow")
-	f.String("keep-all", "6h", "keep the snapshot of each round so long, by default of 300 rounds at most")
+	f.String("keep-all", "6h", "keep the snapshot of each round so long, by default at most 300 times --every")
 	f.String("keep-hourly", "2d", "keep one for each hour so long")
 	f.String("keep-daily", "30d", "keep one for each day so long")
 	return cmd

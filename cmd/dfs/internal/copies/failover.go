@@ -19,7 +19,7 @@ import (
 
 func (g *verbs) newPromote() *cobra.Command {
 	var at string
-	var yes bool
+	var yes, newReaders bool
 	cmd := g.onCopies(&cobra.Command{
 		Use:   "promote",
 		Short: "Make a mirror writable, and stop following its source",
@@ -34,7 +34,7 @@ At a demoted source, this makes the folder writable again.`,
 			return fmt.Errorf("it was promoted already, and this sets nothing again. What was left then is for you to mend: %s", list[0].State.Note)
 		}
 		for _, c := range list {
-			if err := g.promote(cmd, c, at, yes); err != nil {
+			if err := g.promote(cmd, c, at, yes, newReaders); err != nil {
 				return err
 			}
 		}
@@ -42,17 +42,19 @@ At a demoted source, this makes the folder writable again.`,
 	})
 	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back")
+	cmd.Flags().BoolVar(&newReaders, "allow-new-readers", false, "go back although a folder above the mirror has been opened since")
 	return cmd
 }
 
-func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes bool) (err error) {
-	req, hints := &mirrorpb.ControlRequest{Copy: c.Id, Verb: mirrorpb.ControlRequest_PROMOTE}, cmd.ErrOrStderr()
+func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes, newReaders bool) (err error) {
+	req, hints := &mirrorpb.ControlRequest{Copy: c.Id, Verb: mirrorpb.ControlRequest_PROMOTE, Force: newReaders}, cmd.ErrOrStderr()
 	if cmd.Flags().Changed("at") {
 		if req.Snapshot, err = g.snapshotAt(cmd.Context(), c, at); err != nil {
 			return err
 		}
 	}
-	if req.Snapshot != 0 && req.Snapshot != c.State.Snapshot {
+	goesBack := req.Snapshot != 0 && req.Snapshot != c.State.Snapshot
+	if goesBack {
 		fmt.Fprintf(hints, "warning: %s.\n", transfer.GoesBack)
 		if err := command.Confirm(cmd, yes); err != nil {
 			return err
@@ -70,6 +72,9 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes boo
 		return fmt.Errorf("the promotion has failed, and will be tried again: %s", c.State.Error)
 	}
 	fmt.Fprintf(hints, "%s is writable, with the source's files as of %s.\n", cli.Printable(string(c.Path)), command.TimeText(timeOf(c.State.FreshNanos)))
+	if goesBack {
+		fmt.Fprintln(hints, "The snapshot of the newest round is held, with the later changes: see 'dfs snapshot list', and 'dfs snapshot release'.")
+	}
 	if len(c.Plan.Exclude) > 0 {
 		fmt.Fprintf(hints, "warning: it lacks what the mirror has excluded: %q\n", c.Plan.Exclude)
 	}
