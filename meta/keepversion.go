@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"strings"
 
 	"dfs"
 	"dfs/meta/row"
@@ -220,7 +219,7 @@ func (tx *tx) movesSpare() bool {
 
 // keepLabels comes before a change of an extended attribute. A lock covers all of S3's, except tags and the ACL.
 func (tx *tx) keepLabels(in *row.Inode, name string) error {
-	if in.S3.Versions.Lock == (object.Lock{}) || !strings.HasPrefix(name, object.XattrPrefix) || name == grantsXattr || name == object.XattrPrefix+"tags" || name == object.XattrPrefix+object.TagsFor {
+	if in.S3.Versions.Lock == (object.Lock{}) || !object.IsLabel(name) {
 		return nil
 	}
 	return tx.keepVersion(in)

@@ -68,6 +68,10 @@ func (r *renaming) mayLeave(in, from, to *row.Inode, name string) error {
 // leave keeps the version of S3 that a file is under its old name.
 func (r *renaming) leave(in, dir *row.Inode, name string) error {
 	k, err := r.tx.vacate(in, dir, name)
+	if k != nil && r.from == r.to && r.target == nil && versions.StepsAside(in, name, r.NewName) {
+		in.SameID = true
+		return err
+	}
 	return cmp.Or(err, r.tx.keepNamed(in, r.versioned(), versions.Naming{Shared: in.Nlink > 1 && r.target == nil, From: k, Dir: r.to, Name: r.NewName}))
 }
 

@@ -63,3 +63,11 @@ func ShowsSkip(value string, a *dfs.Attr, has Digest) bool {
 
 // GrantsXattr has the ACL that S3 has given an object.
 const GrantsXattr = XattrPrefix + "acl"
+
+// IsLabel reports whether an extended attribute is a part of a version. S3 changes only tags and the ACL without a new one.
+func IsLabel(name string) bool {
+	return strings.HasPrefix(name, XattrPrefix) && name != GrantsXattr && name != XattrPrefix+"tags" && name != XattrPrefix+TagsFor
+}
+
+// LinksMax is how many hard links a file can have in a bucket with versions.
+const LinksMax = 16

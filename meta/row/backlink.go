@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"dfs/object"
+
 	"dfs"
 )
 
@@ -15,7 +17,7 @@ type Backlink struct {
 }
 
 // BacklinksMax is up to how many hard links an inode knows. Its row has room for one more, since a rename adds the new name first.
-const BacklinksMax = 16
+const BacklinksMax = object.LinksMax
 
 // AddBacklink notes a name, if there is room.
 func (in *Inode) AddBacklink(p Backlink) {

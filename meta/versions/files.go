@@ -130,6 +130,12 @@ func (n Naming) ShareID(r Reader, in *row.Inode) error {
 	return nil
 }
 
+// StepsAside reports whether a rename within a folder only escapes the name of a file. Its key and its version stay.
+func StepsAside(in *row.Inode, from, to string) bool {
+	part, isKey := PartOf(to, in)
+	return isKey && part == from && !object.IsEscaped(from)
+}
+
 // Depart comes before a rename. A file that leaves its bucket, or gets a name that is no key, keeps its version as if it were removed.
 func Depart(r Reader, in, from, to *row.Inode, name string) error {
 	bucket := from.S3.Versions.Bucket

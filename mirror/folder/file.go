@@ -12,13 +12,15 @@ import (
 	"dfs/mirror/tree"
 )
 
-func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
+func (w *writer) put(ctx context.Context, at place, r *tree.Record) (err error) {
 	first := dfs.Ino(0)
 	if r.Links > 1 {
 		if err := w.noteHome(at, r); err != nil {
 			return err
 		}
-		first = w.links[w.linkKey(r)]
+		if first, err = w.linkTarget(ctx, at, r); err != nil {
+			return err
+		}
 	}
 	if w.skipping() && (r.Links <= 1 && !r.InBase || first != 0) {
 		return nil
@@ -53,6 +55,9 @@ func (w *writer) put(ctx context.Context, at place, r *tree.Record) error {
 
 // orLose lets Write go on after an error that concerns only one name.
 func (w *writer) orLose(at place, err error) error {
+	if w.Staging != nil && errors.Is(err, dfs.EMLINK) {
+		err = fmt.Errorf("%w: its file has too many hard links in the target: remove those that the source lacks", ErrSkip)
+	}
 	if errors.Is(err, errKept) || w.Staging != nil && (errors.Is(err, ErrSkip) || errors.Is(err, dfs.EXDEV)) {
 		if at.in.keeps = true; errors.Is(err, dfs.EXDEV) {
 			err = fmt.Errorf("%w: a folder has become a subvolume meanwhile: run this again", ErrSkip)
@@ -142,6 +147,11 @@ func (w *writer) keepIfSame(ctx context.Context, at place, a *dfs.Attr, r *tree.
 	right, err := SameAttributes(ctx, w.fs, a, &r.Inode)
 	if err != nil || !right && a.Nlink > 1 {
 		return false, err
+	}
+	if !right {
+		if other, err := IsOtherVersion(ctx, w.fs, a, &r.Inode); other || err != nil {
+			return false, err
+		}
 	}
 	if w.Guard && !right {
 		if held, err := MayBeHeld(ctx, w.fs, a, &r.Inode); held || err != nil {

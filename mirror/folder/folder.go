@@ -102,7 +102,7 @@ var root = dfs.Cred{Checked: true}
 func Write(ctx context.Context, fs *client.FS, top dfs.Ino, source tree.Source, opts Options) (Stats, error) {
 	w := &writer{
 		Options: opts, fs: fs, top: top, synced: time.Now(), seed: maphash.MakeSeed(),
-		links: map[linkKey]dfs.Ino{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{}, lifted: map[dfs.Ino]uint32{},
+		links: map[linkKey]dfs.Ino{}, named: map[dfs.Ino]int{}, homes: map[uint64]dfs.Ino{}, taken: map[dfs.Ino]struct{}{}, lifted: map[dfs.Ino]uint32{},
 	}
 	if w.calls.SetLimit(callsMax); w.DeleteLast {
 		var err error
@@ -147,6 +147,7 @@ type writer struct {
 	links map[linkKey]dfs.Ino  // the copies of files with several names
 	homes map[uint64]dfs.Ino   // for Staging: the subvolume of the first name, by ID
 	taken map[dfs.Ino]struct{} // those of them that existed before, and may have wrong names too
+	named map[dfs.Ino]int      // for linkTarget: how many further names they have got
 
 	lifted map[dfs.Ino]uint32 // for Staging: the former flags of chattr of the folders that are not finished
 

@@ -89,36 +89,6 @@ func (w *writer) hidePast(ctx context.Context, a *dfs.Attr) error {
 	return err
 }
 
-// narrowVersion comes before a file is replaced in a bucket with versions. It stays there, and a chmod at the source was meant for it.
-func (w *writer) narrowVersion(ctx context.Context, at place, want *tree.Inode) error {
-	old, err := w.lookup(ctx, at)
-	if err != nil || old.Flags&dfs.FlagVersioned == 0 {
-		return err
-	}
-	today, err := GateAt(ctx, w.fs, &old)
-	if err != nil {
-		return err
-	}
-	mode, owner := old.Mode&(want.Mode|0o7700)&0o7777, old.UID
-	if old.GID != want.GID || !bytes.Equal(today.ACL, GateOf(want).ACL) {
-		mode &^= 0o077
-	}
-	if owner != want.UID {
-		mode, owner = mode&^setID, 0
-	}
-	if (old.Mode&^mode)&0o044 == 0 && owner == old.UID {
-		return nil
-	} else if old.Nlink > 1 { // its other names may have to stay open
-		return w.lose(at, errors.New("its new permissions for its old version, which has hard links: delete that with an S3 client"))
-	} else if err := w.checkPath(ctx, at); err != nil {
-		return err
-	}
-	return w.unprotected(ctx, at.in.area, &old, true, func() error {
-		_, err := w.fs.SetAttr(ctx, root, old.Ino, client.SetAttr{Mode: &mode, UID: &owner})
-		return err
-	})
-}
-
 // narrow is shut for a folder that programs use: it keeps the rights that both its old and its new files allow.
 func (w *writer) narrow(ctx context.Context, d *dir) error {
 	both := d.record.Inode

@@ -72,12 +72,7 @@ func (w *writer) stage(ctx context.Context, at place, r *tree.Record) error {
 	movable.Protections = 0
 	w.noteLink(r, &a)
 	w.staged = append(w.staged, File{r, ino})
-	w.afterSync = append(w.afterSync, func() error {
-		if err := w.narrowVersion(ctx, at, &r.Inode); err != nil {
-			return at.wrap(err)
-		}
-		return at.wrap(w.giveName(ctx, at, ino, r.Protections))
-	})
+	w.afterSync = append(w.afterSync, func() error { return at.wrap(w.giveName(ctx, at, ino, r.Protections)) })
 	return w.finishSoon(ctx, at, ino, &movable, true)
 }
 
@@ -146,7 +141,9 @@ func (w *writer) giveName(ctx context.Context, at place, ino dfs.Ino, flags uint
 	}
 	w.countRemoved(&old)
 	if err := w.unprotected(ctx, at.in.area, &old, old.Nlink > 1, func() error {
-		return w.fs.Rename(ctx, root, at.in.attr.Ino, at.staged().name, at.in.attr.Ino, at.name, 0)
+		return w.replaceNarrowed(ctx, at, old, ino, func() error {
+			return w.fs.Rename(ctx, root, at.in.attr.Ino, at.staged().name, at.in.attr.Ino, at.name, 0)
+		})
 	}); err != nil {
 		return err
 	}

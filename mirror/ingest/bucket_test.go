@@ -69,7 +69,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		return
 	case query.Has("tagging"):
-		fmt.Fprint(w, "<Tagging><TagSet><Tag><Key>class</Key><Value>secret</Value></Tag></TagSet></Tagging>")
+		fmt.Fprint(w, "<Tagging><TagSet><Tag><Key>class</Key><Value>sécret</Value></Tag></TagSet></Tagging>")
 		return
 	case query.Has("acl"):
 		grantee := cmp.Or(map[string]string{"public": "<URI>AllUsers</URI>"}[key], "<ID>me</ID>")
@@ -164,7 +164,7 @@ func copiesNoObjectWithoutItsTags(r *rig) {
 	r.serve(map[string]string{"tagged": "x", "tagged-later": "x"}).tagless = true
 	r.run("tagged", "tagged-later")
 	r.is(r.names(""), "[tagged]")
-	r.is(string(must(r.fs.GetXattr(r.Context(), root, r.stat("tagged").Ino, "user.s3.tags"))), "class=secret")
+	r.is(string(must(r.fs.GetXattr(r.Context(), root, r.stat("tagged").Ino, "user.s3.tags"))), "class=s%C3%A9cret")
 }
 
 func namesAClosedFolder(r *rig) {

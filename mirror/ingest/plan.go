@@ -68,6 +68,9 @@ func (p *plan) action(ctx context.Context, e *entry) (string, error) {
 			return "replace", err
 		}
 	}
+	if other, err := folder.IsOtherVersion(ctx, p.fs, &e.old, &e.Inode); other || err != nil {
+		return "replace", err
+	}
 	switch old := &e.old; {
 	case old.Ino == 0:
 		return "create", nil

@@ -69,17 +69,13 @@ func (f *remoteFile) describe(ctx context.Context) error {
 	if f.setHeaders(header); cmp.Or(header.Get("X-Amz-Tagging-Count"), "0") == "0" {
 		return nil
 	}
-	tags, err := f.client.GetObjectTagging(ctx, f.name, f.info.Key, minio.GetObjectTaggingOptions{})
+	tags, err := store.Tags(ctx, f.client, f.name, f.info.Key)
 	if err = f.location().Explain(err); isFatal(err) {
 		return err
 	} else if err != nil { // a copy without them would escape a policy that denies by a tag
 		return fmt.Errorf("its tags: %w", err)
 	}
-	pairs := url.Values{}
-	for name, value := range tags.ToMap() {
-		pairs.Set(name, value)
-	}
-	f.set(object.XattrPrefix+"tags", pairs.Encode())
+	f.set(object.XattrPrefix+"tags", tags.Encode())
 	return nil
 }
 
@@ -118,6 +114,8 @@ func (f *remoteFile) chooseRights(ctx context.Context) (err error) {
 	if e.Kind == tree.Put && !old.IsFile() && e.in.old.IsDir() && e.in.old.Size > 0 { // the same key may have its other name
 		if old, err = folder.Lookup(ctx, f.fs, e.in.old.Ino, object.Escaped(f.part)); err != nil {
 			return err
+		} else if old.Flags&dfs.FlagVersioned != 0 { // a copy under the usual name would be a second version, and later tags would miss the first
+			e.Name, e.old = object.Escaped(f.part), old
 		}
 	}
 	if old.Type() == kind && (e.in == nil || !folder.Unfinished(&old)) {

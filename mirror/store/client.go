@@ -142,6 +142,13 @@ func (t onlyS3) RoundTrip(req *http.Request) (*http.Response, error) {
 	if answer.StatusCode != http.StatusOK {
 		return answer, nil
 	}
+	if body, wanted := req.Context().Value(bodyKey{}).(*[]byte); wanted && req.URL.Query().Has("tagging") {
+		data, err := io.ReadAll(io.LimitReader(answer.Body, 1<<20))
+		if err = cmp.Or(err, answer.Body.Close()); err != nil {
+			return nil, err
+		}
+		*body, answer.Body = data, io.NopCloser(bytes.NewReader(data))
+	}
 	right := req.Method != http.MethodPut || answer.Header.Get("ETag") != "" || req.ContentLength == 0
 	if q := req.URL.Query(); q.Has("list-type") || q.Has("versions") {
 		var head bytes.Buffer
