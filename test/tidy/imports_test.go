@@ -82,7 +82,7 @@ var table = []row{
 	{"meta/objects", ". internal/workfolder internal/access meta/row meta/keys meta/versions object/policy meta/query auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn internal/wait"},
 	{"meta/volumes", ". auth meta meta/area meta/certs meta/duty meta/group meta/history meta/lease meta/quota meta/repair meta/trees rpc proto/chunkpb proto/metapb proto/volumepb internal/input internal/wait"},
 	{"meta/delta", ". object meta meta/query meta/row proto/mirrorpb internal/access internal/exclude"},
-	{"meta/mirrors", ". object/policy meta/aging meta/keys auth object meta meta/certs meta/delta meta/duty meta/group meta/history meta/row meta/versions rpc proto/* internal/access internal/exclude internal/format internal/turn internal/wait internal/workfolder"},
+	{"meta/mirrors", ". object/policy meta/aging meta/keys auth object meta meta/certs meta/delta meta/duty meta/group meta/history meta/query meta/row meta/versions rpc proto/* internal/access internal/exclude internal/format internal/turn internal/wait internal/workfolder"},
 	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
