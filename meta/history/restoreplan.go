@@ -118,6 +118,16 @@ func sourceFor(v meta.View, snapshot uint64, place meta.Target, within string) d
 	return old.Ino
 }
 
+// NewS3Readers names the keys and buckets that would get new files if a folder became as it was in a snapshot.
+func NewS3Readers(v meta.View, snapshot uint64, folder dfs.Ino) ([]string, error) {
+	var plan restorePlan
+	place, err := PlaceOf(v, &adminpb.Target{Folder: uint64(folder)})
+	if err == nil {
+		err = plan.addS3Readers(v, snapshot, place)
+	}
+	return plan.readers, err
+}
+
 // addS3Readers adds the keys and buckets that would get files which they never had. One that is older than the snapshot
 // has had the files at its path before, unless it has moved there.
 func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, place meta.Target) error {

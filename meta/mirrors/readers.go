@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"dfs"
@@ -236,10 +237,29 @@ func (l *Leader) refuseTenants(ctx context.Context, c *mirrorpb.Copy, req *mirro
 		return err
 	}
 	return l.group.ReadLong(ctx, func(v meta.View) error {
-		who, err := query.NewReaderAbove(v, req.Snapshot, dfs.Ino(c.Folder))
-		if who != "" {
-			return refusef("%s would get the files of then, which a folder above %q prevented at that time: close it again, or add --allow-new-readers", who, c.Path)
+		who, err := newReaderSince(v, req.Snapshot, dfs.Ino(c.Folder))
+		if who != "" && err == nil {
+			return refusef("the files of then would be open to %s. Nothing was changed: end that access first, or add --allow-new-readers", who)
 		}
 		return err
 	})
+}
+
+// newReaderSince names somebody who has got a way to a folder since a snapshot.
+func newReaderSince(v meta.View, snapshot uint64, folder dfs.Ino) (string, error) {
+	if who, err := query.NewReaderAbove(v, snapshot, folder); who != "" || err != nil {
+		return who + ", whom the folders above admit today", err
+	} else if list, err := history.NewS3Readers(v, snapshot, folder); len(list) > 0 || err != nil {
+		return strings.Join(list, "; and to "), err
+	}
+	s, err := v.Snapshot(snapshot)
+	first, limitedErr := certs.FirstLimited(v)
+	for area, made := range first {
+		if made < s.Time.Sec {
+			continue
+		} else if inside, err := liesIn(v, folder, area); inside || err != nil {
+			return "the mounts that were limited to this folder, or to one above it, since then", err
+		}
+	}
+	return "", cmp.Or(err, limitedErr)
 }

@@ -414,7 +414,7 @@ func (s *testSite) publish(at string) {
 	}))
 }
 
-func TestEarlierRoundIsNotPromotedBelowAnOpenedFolder(t *testing.T) {
+func TestEarlierRoundIsNotPromotedForNewReaders(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
 		ctx := t.Context()
 		roundBelow := func(mode uint32) uint64 {
@@ -424,10 +424,21 @@ func TestEarlierRoundIsNotPromotedBelowAnOpenedFolder(t *testing.T) {
 			return target.now(id).Snapshot
 		}
 		req := &mirrorpb.ControlRequest{Copy: id, Verb: mirrorpb.ControlRequest_PROMOTE, Snapshot: roundBelow(0o700)}
-		roundBelow(0o755)
-		if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Control, req); !strings.Contains(fmt.Sprint(err), "--allow-new-readers") {
-			t.Errorf("the promotion of an earlier round: %v", err)
+		refuses := func(why string) {
+			if _, err := call(ctx, target.site, mirrorpb.MirrorsClient.Control, req); !strings.Contains(fmt.Sprint(err), why) {
+				t.Fatalf("want a refusal for %s: %v", why, err)
+			}
 		}
+		roundBelow(0o755)
+		refuses("the folders above")
+		roundBelow(0o700)
+		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := metapb.NewObjectsClient(conn).AddAccessKey(ctx, &metapb.AccessKey{
+				Name: "bob", Id: "bob", Secret: "a-secret", Folder: target.top, Actor: &metapb.Actor{Cred: &metapb.Cred{Uid: 7}},
+			})
+			return err
+		}))
+		refuses(`S3 key "bob"`)
 		req.Force = true
 		must(call(ctx, target.site, mirrorpb.MirrorsClient.Control, req))
 		target.await(id, "promotion", func(c *mirrorpb.Copy) bool { return c.Kind == mirrorpb.Copy_PROMOTED })

@@ -42,7 +42,7 @@ At a demoted source, this makes the folder writable again.`,
 	})
 	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back")
-	cmd.Flags().BoolVar(&newReaders, "allow-new-readers", false, "go back although a folder above the mirror has been opened since")
+	cmd.Flags().BoolVar(&newReaders, "allow-new-readers", false, "go back although the mirror has been opened to other users since")
 	return cmd
 }
 
