@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/access"
 	"dfs/mirror/tree"
 	"dfs/object"
 )
@@ -75,6 +76,9 @@ func (w *writer) commonRights(ctx context.Context, a *dfs.Attr, other dfs.Ino) (
 	b, err := w.fs.GetAttr(ctx, other)
 	own, ownErr := GateAt(ctx, w.fs, a)
 	theirs, theirsErr := GateAt(ctx, w.fs, &b)
+	if err = cmp.Or(err, ownErr, theirsErr); err != nil || access.NewFileReader(theirs, own) == "" {
+		return a.Mode & 0o7777, a.UID, err
+	}
 	mode, owner = a.Mode&(b.Mode|0o7700)&0o7777, a.UID
 	if a.GID != b.GID || !bytes.Equal(own.ACL, theirs.ACL) {
 		mode &^= 0o077
@@ -82,5 +86,5 @@ func (w *writer) commonRights(ctx context.Context, a *dfs.Attr, other dfs.Ino) (
 	if owner != b.UID {
 		mode, owner = mode&^setID, 0
 	}
-	return mode, owner, cmp.Or(err, ownErr, theirsErr)
+	return mode, owner, nil
 }

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"testing"
 
 	"dfs/test/s3client"
@@ -61,6 +62,12 @@ func TestImportIntoABucketWithVersions(t *testing.T) {
 		if len(all) == 0 || open != (key == "pay/open") {
 			t.Errorf("another user can read one of the %d versions of %s: %v", len(all), key, open)
 		}
+	}
+
+	h.run(0, env+`mkdir -p swap/e box/swap; echo only >box/swap/e; echo 7 >box/swap/f; echo 8 >swap/f; chown 7:7 box/swap/f; chown 8:8 swap/f
+		exec 3<box/swap/f; dfs import swap box/swap --delete -y; test $(stat -Lc %u:%a /dev/fd/3) = 7:644`)
+	if !slices.ContainsFunc(versionsOf("swap/e"), func(version string) bool { data, _ := client.Get(version); return string(data) == "only\n" }) {
+		t.Error("a file whose name a folder has taken has no version")
 	}
 
 	h.run(0, env+"mkdir many; echo x >many/0; for i in $(seq 40); do ln many/0 many/$i; done; "+failsWith("dfs import many box/many", "this one is a copy")+
