@@ -151,6 +151,13 @@ func newMasterTransfer(g *global) *cobra.Command {
 				request.Name = args[0]
 			}
 			return g.Admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+				if request.Name == "" && request.From == "" { // the transfer itself may end this try, and the next one reaches the new leader
+					status, err := c.Status(ctx, &adminpb.StatusRequest{WithoutSessions: true})
+					if err != nil {
+						return err
+					}
+					request.From = status.Leader
+				}
 				reply, err := c.TransferLeader(ctx, request)
 				if err == nil {
 					fmt.Fprintf(cmd.OutOrStdout(), "%s leads\n", reply.Leader)

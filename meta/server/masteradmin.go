@@ -109,7 +109,7 @@ func (s *Server) TransferLeader(ctx context.Context, req *adminpb.TransferLeader
 	if s.leading.Load() == nil {
 		return nil, s.notReady()
 	}
-	if req.Name == s.cfg.Name {
+	if req.Name == s.cfg.Name || req.From != "" && req.From != s.cfg.Name {
 		return &adminpb.TransferLeaderReply{Leader: s.cfg.Name}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/auth"
 	"dfs/client"
 	"dfs/client/objects"
 	"dfs/internal/transfer"
@@ -21,6 +22,7 @@ import (
 	"dfs/mirror/ingest"
 	"dfs/object"
 	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/proto/mirrorpb"
 )
@@ -432,6 +434,11 @@ func TestEarlierRoundIsNotPromotedForNewReaders(t *testing.T) {
 		roundBelow(0o755)
 		refuses("the folders above")
 		roundBelow(0o700)
+		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := authpb.NewAuthClient(conn).NewToken(ctx, &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Area: target.top})
+			return err
+		}))
+		refuses("the mounts")
 		check(target.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := metapb.NewObjectsClient(conn).AddAccessKey(ctx, &metapb.AccessKey{
 				Name: "bob", Id: "bob", Secret: "a-secret", Folder: target.top, Actor: &metapb.Actor{Cred: &metapb.Cred{Uid: 7}},

@@ -3732,6 +3732,7 @@ func (*SetServerReply) Descriptor() ([]byte, []int) {
 type TransferLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: any
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // if set, another leader stays. So a repeated request moves leadership only once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3769,6 +3770,13 @@ func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
 func (x *TransferLeaderRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *TransferLeaderRequest) GetFrom() string {
+	if x != nil {
+		return x.From
 	}
 	return ""
 }
@@ -8652,9 +8660,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x06WEIGHT\x10\x05\x12\v\n" +
 	"\aREPLACE\x10\x06\x12\t\n" +
 	"\x05CLASS\x10\a\"\x10\n" +
-	"\x0eSetServerReply\"+\n" +
+	"\x0eSetServerReply\"?\n" +
 	"\x15TransferLeaderRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"-\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\"-\n" +
 	"\x13TransferLeaderReply\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x0f\n" +
 	"\rConfigRequest\"@\n" +

@@ -14,12 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
-	"dfs/proto/adminpb"
 )
 
 var appendSeeds = flag.Int("append.seeds", 4, "how many journals of random appends in virtual time; seeds follow each other from history.seed on")
@@ -120,10 +117,7 @@ func (j *journal) trouble() string {
 	if j.rng.IntN(2) == 0 {
 		for range 2 * times {
 			// The transfer may be refused or come too late. Then the same master leads on.
-			_ = j.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-				_, err := adminpb.NewAdminClient(conn).TransferLeader(ctx, &adminpb.TransferLeaderRequest{})
-				return err
-			})
+			_ = j.c.transferFrom(j.c.Leader())
 			time.Sleep(time.Duration(j.rng.Int64N(int64(together) + 1)))
 		}
 		return fmt.Sprintf("%d times another leader, for %v at most", 2*times, together)

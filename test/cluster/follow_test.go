@@ -10,7 +10,6 @@ import (
 
 	"dfs"
 	"dfs/client/files"
-	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
 
@@ -29,9 +28,7 @@ func TestBucketFollowsARenameThroughAFailover(t *testing.T) {
 			done <- errors.Join(tree.Rename("tenant", "left"), tree.Sync(), tree.Remove("left"), tree.MkdirAll("tenant", 0o755), tree.Sync())
 		}()
 		time.Sleep(time.Second)
-		c.ok(c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
-			return errorOf(admin.TransferLeader(ctx, &adminpb.TransferLeaderRequest{}))
-		}))
+		c.ok(c.transferFrom(c.Leader()))
 		c.ok(<-done)
 		b, err := gatewayOn(c.cuttable(t, "next")).store.Named(t.Context(), "box")
 		c.ok(err)

@@ -17,11 +17,9 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/client"
-	"dfs/proto/adminpb"
 )
 
 var (
@@ -635,10 +633,7 @@ var historyVariants = []historyVariant{
 	{name: "leader-transferred", trouble: func(h *past, _ *Wire) {
 		for range 2 {
 			h.pause(3)
-			err := h.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-				_, err := adminpb.NewAdminClient(conn).TransferLeader(ctx, &adminpb.TransferLeaderRequest{})
-				return err
-			})
+			err := h.c.transferFrom(h.c.Leader())
 			if err != nil {
 				h.t.Errorf("transfer: %v", err)
 			}

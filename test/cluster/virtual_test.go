@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,10 +12,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-	"google.golang.org/grpc"
 
 	"dfs/internal/virtualtime"
-	"dfs/proto/adminpb"
 )
 
 var (
@@ -214,10 +211,7 @@ func (v *virtual) trouble() {
 		v.c.Restart(leader)
 	case 4:
 		what = "leader changed"
-		err := v.c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := adminpb.NewAdminClient(conn).TransferLeader(ctx, &adminpb.TransferLeaderRequest{})
-			return err
-		})
+		err := v.c.transferFrom(v.c.Leader())
 		if err != nil {
 			v.t.Errorf("transfer: %v", err)
 		}
