@@ -155,7 +155,7 @@ func (p *process) alive() bool {
 
 // cluster is masters and chunk servers as processes of their own.
 type cluster struct {
-	expected string // a health code that waitHealthy accepts
+	expected []string // the health codes that waitHealthy accepts
 
 	dir     string
 	masters []*process
@@ -388,7 +388,10 @@ func (c *cluster) waitHealthy(timeout time.Duration) error {
 				up++
 			}
 		}
-		fine := s.Health == "ok" || len(s.Reasons) == 1 && s.Reasons[0].Code == c.expected
+		fine := s.Health == "ok" || len(s.Reasons) > 0
+		for _, reason := range s.Reasons {
+			fine = fine && (s.Health == "ok" || slices.Contains(c.expected, reason.Code))
+		}
 		if !fine || s.Leader == "" || up != len(c.chunks) {
 			return fmt.Errorf("health %q, leader %q, %d of %d chunk servers up: %v", s.Health, s.Leader, up, len(c.chunks), s.Reasons)
 		}

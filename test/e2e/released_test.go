@@ -49,13 +49,16 @@ func TestReleasedDataAndCommands(t *testing.T) {
 			m := c.mount(t, "suid", "dev")
 			must(t, unix.Stat(m.dir, new(unix.Stat_t))) // waits for the replay of the last fsyncs
 			quotas := quotaLines(t, c)                  // early: that of a removed folder goes when the dead sessions expire
-			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotas, volumeLines(t, c), agingAndBackupLines(t, c)), true)
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotas, volumeLines(t, c), agingAndCopyLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
 			programs := []string{"dfs", "dfs-master", "dfs-chunk", "dfs-mount"}
 			if _, err := os.Stat(filepath.Join(release, "objects")); err == nil {
 				admins = append(admins, hasReleasedObjects(t, c, filepath.Join(release, "objects")))
 				programs = append(programs, "dfs-s3")
+			}
+			if script, err := os.ReadFile(filepath.Join(release, "next.sh")); err == nil {
+				goesOn(t, c, m.dir, string(script))
 			}
 			if onlyFormat {
 				return
@@ -73,6 +76,16 @@ func TestReleasedDataAndCommands(t *testing.T) {
 	}
 }
 
+// goesOn runs a script in the mount, beside dfs-mirror. Some rows show only when they are used, such as the settings that a mirror
+// keeps for its promotion.
+func goesOn(t *testing.T, c *cluster, mount, script string) {
+	t.Helper()
+	c.hosts.all["mirror"] = c.hosts.all["admin"]
+	history{c, t, mount}.startMirror()
+	line := inside(c.hosts.all["admin"].holder, "env", "PATH="+binaries+":"+os.Getenv("PATH"), "DFS_MASTERS="+strings.Join(c.addrs, ","), "sh", "-exc", script)
+	command(t, mount, line[0], line[1:]...)
+}
+
 // openReleased starts a cluster from the folder that a release has left, and finds the admin
 // addresses of its daemons. The cluster has a network of its own, because the data names its ports.
 func openReleased(t *testing.T, archive string) (c *cluster, admins []string) {
@@ -87,7 +100,7 @@ func openReleased(t *testing.T, archive string) (c *cluster, admins []string) {
 	must(t, runLine(inside(holder, "ip", "link", "set", "lo", "up")))
 	here := &host{ip: "127.0.0.1", holder: holder}
 	c = &cluster{dir: dir, hosts: &hosts{all: map[string]*host{"admin": here, "mount-1": here}}}
-	c.expected = "BACKUP_LATE" // no backup has run since the data was written
+	c.expected = []string{"BACKUP_LATE", "MIRROR_LATE"} // no round has run since the data was written
 	c.endWith(t)
 	masters, err := os.ReadFile(filepath.Join(dir, "masters"))
 	must(t, err)
@@ -338,23 +351,27 @@ func volumeLines(t *testing.T, c *cluster) (lines []string) {
 	return lines
 }
 
-// agingAndBackupLines has a line for each aging rule and each backup.
-func agingAndBackupLines(t *testing.T, c *cluster) (lines []string) {
+// agingAndCopyLines has a line for each aging rule, backup, mirror and source of a mirror.
+func agingAndCopyLines(t *testing.T, c *cluster) (lines []string) {
 	t.Helper()
 	var v struct {
 		Rules []struct {
 			Path, Policy string
 			After        int64 `json:"after_seconds"`
 		}
-		Copies []struct{ ID, Path, Place, State string }
 	}
 	must(t, json.Unmarshal([]byte(c.do(t, "policy", "age", "-o", "json")), &v))
-	must(t, json.Unmarshal([]byte(c.do(t, "backup", "list", "-o", "json")), &v))
 	for _, r := range v.Rules {
 		lines = append(lines, fmt.Sprintf("aging %v", r))
 	}
-	for _, b := range v.Copies {
-		lines = append(lines, fmt.Sprintf("backup %v", b))
+	for _, kind := range []string{"backup", "mirror"} {
+		var list struct {
+			Copies []struct{ ID, Path, Place, State string }
+		}
+		must(t, json.Unmarshal([]byte(c.do(t, kind, "list", "-o", "json")), &list))
+		for _, one := range list.Copies {
+			lines = append(lines, fmt.Sprintf("%s %v", kind, one))
+		}
 	}
 	return lines
 }

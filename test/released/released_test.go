@@ -7,13 +7,13 @@
 //   - data.tar.gz is the folder of a cluster after a kill -9 of all its processes, with fsyncs that
 //     the masters had not heard of, and manifest is what a mount of it shows. The manifest also has
 //     the snapshots, the trash and the quotas;
-//   - objects has a line for each S3 request: its target, and after tabs what the answer must contain.
+//   - objects has a line for each S3 request: its target, and after tabs what the answer must contain;
+//   - next.sh runs in the mount afterwards, and uses what a mount does not show.
 //
 // Nothing in a manifest may expire. So it has only snapshots with names, and the trash keeps files for
 // 100 years.
 //
-// surface, data.tar.gz and manifest are for TestReleasedDataAndCommands in test/e2e, because
-// it needs root and a mount.
+// All but NAME.api.gz are for TestReleasedDataAndCommands in test/e2e, because it needs root and a mount.
 package released
 
 import (
