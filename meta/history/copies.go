@@ -36,14 +36,14 @@ func (k *Keeper) MakeArea(ctx context.Context, folder dfs.Ino) error {
 }
 
 // CreateForCopy creates a named snapshot of the area around a path. It does without late mounts, since one would stop all rounds.
-// The result is Unflushed only if one of them may write below the path.
-func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path string) (meta.Snapshot, error) {
+// The result is Unflushed only if one of them may write below the path. If writers are given, no other session can change the area.
+func (k *Keeper) CreateForCopy(ctx context.Context, op *meta.PutSnapshot, path string, writers []dfs.SessionID) (meta.Snapshot, error) {
 	if op.Area != 0 {
 		if err := k.awaitArea(ctx, op.Area); err != nil {
 			return meta.Snapshot{}, err
 		}
 	}
-	sn := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, likely: strings.SplitN(path, "/", likelyMax)}
+	sn := snapshotter{k: k, patience: flushBrief, withoutLate: true, forCopy: true, only: writers, likely: strings.SplitN(path, "/", likelyMax)}
 	began := k.group.Now()
 	made, late, err := sn.one(ctx, op)
 	if len(late) > 0 && k.areApart(late, op.Area, path) && made.Time.Compare(began) > 0 { // else an earlier try has made it
@@ -127,17 +127,28 @@ func (k *Keeper) CheckWholeRound(v meta.View, snapshot uint64, top dfs.Ino) erro
 // IsIncomplete reports whether a file or tree of an area is known to lack something: it overlaps half a restore, or is of such a
 // round of a mirror. Without a snapshot it asks for today.
 func (k *Keeper) IsIncomplete(ctx context.Context, snapshot uint64, area, top dfs.Ino) (is bool, _ error) {
-	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
-		if is, err = k.cfg.Copies().HasHalfRestore(v, snapshot, top); is || err != nil {
+	err := k.group.ReadLong(ctx, func(v meta.View) error {
+		lack, err := k.lackOf(v, snapshot, top)
+		if is = lack != ""; is || err != nil || snapshot != 0 {
 			return err
-		} else if snapshot != 0 {
-			s, err := v.Snapshot(snapshot)
-			is = s.Unflushed && s.By == meta.MirrorAuthor
-			return meta.FailureOf(err)
 		}
 		list, err := v.AreaSnapshots(area)
 		is = slices.ContainsFunc(list, func(s meta.Snapshot) bool { return s.Unflushed && k.cfg.Copies().IsNewest(s.Number) })
 		return meta.FailureOf(err)
 	})
 	return is, err
+}
+
+// lackOf says why a file or tree of a snapshot is incomplete; empty if it is not known to be.
+func (k *Keeper) lackOf(v meta.View, snapshot uint64, top dfs.Ino) (string, error) {
+	if half, err := k.cfg.Copies().HasHalfRestore(v, snapshot, top); half {
+		return "a restore from a backup or an import was not finished in this snapshot, so files may be missing in it", err
+	} else if err != nil || snapshot == 0 {
+		return "", err
+	}
+	s, err := v.Snapshot(snapshot)
+	if s.Unflushed && s.By == meta.MirrorAuthor {
+		return "this is an incomplete round: a mount of the source had not written back, or a restore or import there was not finished, so files may be short or missing in it", nil
+	}
+	return "", meta.FailureOf(err)
 }

@@ -56,6 +56,7 @@ type snapshotter struct {
 	patience    time.Duration         // for the mounts to flush
 	withoutLate bool                  // else a late mount makes it fail
 	forCopy     bool                  // a lapsed mount is late too: the copy may be the last one
+	only        []dfs.SessionID       // see lease.Cut
 	onLate      func([]dfs.SessionID) // hears of the late mounts; may be nil
 	likely      []string              // names that the path of the area may have
 }
@@ -74,6 +75,7 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 	if err != nil {
 		return nil, k.group.Failure(err)
 	}
+	c.Only = sn.only
 	defer k.term.Leases.Hold(c)()
 	if err := sn.flush(ctx, c, ops); err != nil {
 		return nil, err

@@ -253,10 +253,10 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 			} else if err != nil {
 				return err
 			}
-			if half, err := k.cfg.Copies().HasHalfRestore(v, snapshot, old.Ino.Real()); err != nil {
+			if lack, err := k.lackOf(v, snapshot, old.Ino.Real()); err != nil {
 				return err
-			} else if plan.half = half; half {
-				plan.Notes = append(plan.Notes, "a restore from a backup or an import was not finished in this snapshot, so files may be missing in it")
+			} else if plan.half = lack != ""; plan.half {
+				plan.Notes = append(plan.Notes, lack)
 			}
 			if err := k.CheckWholeRound(v, snapshot, old.Ino.Real()); errors.Is(err, dfs.EBUSY) {
 				refusal = status.Error(codes.FailedPrecondition, err.Error())

@@ -38,6 +38,15 @@ func areaAt(folder uint64) dfs.Ino {
 	return dfs.Ino(folder)
 }
 
+// writersOf returns the sessions that can change the folder of a copy with a worker; nil if all can. So neither a late mount nor a
+// killed worker delays the snapshots of a mirror, or makes them incomplete.
+func writersOf(c *mirrorpb.Copy) []dfs.SessionID {
+	if c.Kind != mirrorpb.Copy_MIRROR || c.Fence != mirrorpb.Copy_CLOSED {
+		return nil
+	}
+	return []dfs.SessionID{dfs.SessionID(c.Worker)}
+}
+
 // raiseFences returns when no proposal is under way that has passed other fences.
 func (l *Leader) raiseFences(all copies) {
 	next := &fences{byArea: map[dfs.Ino]fence{}}

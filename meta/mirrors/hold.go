@@ -148,7 +148,7 @@ func (l *Leader) hold(ctx context.Context, req *mirrorpb.HoldRequest) (*mirrorpb
 		return nil, err
 	}
 	name := fmt.Sprintf("for-%s-%08x", c.Noun(), uint32(req.Create))
-	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path)
+	made, err := l.cfg.History.CreateForCopy(ctx, &meta.PutSnapshot{Name: name, By: author(c), Nonce: req.Create, Area: f.Area}, f.path, writersOf(c))
 	if out.Created = snapshotOf(c, made); err == nil { // only now have the mounts written back their last chmod
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return addGates(v, f.Ino, c, out) })
 	}

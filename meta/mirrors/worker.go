@@ -175,7 +175,7 @@ func (l *Leader) commit(ctx context.Context, c *mirrorpb.Copy, s *mirrorpb.State
 	name := mirrorpb.SnapshotName(s.Moment())
 	op := &meta.PutSnapshot{Name: name, By: meta.MirrorAuthor, Nonce: nonce, Area: areaAt(c.Folder), Unflushed: s.Base.Incomplete()}
 	for n := 2; ; n++ {
-		made, err := l.cfg.History.CreateForCopy(ctx, op, string(c.Path))
+		made, err := l.cfg.History.CreateForCopy(ctx, op, string(c.Path), writersOf(c))
 		if s.Snapshot, s.SnapshotName = made.Number, made.Name; !errors.Is(err, dfs.EEXIST) {
 			return err
 		}

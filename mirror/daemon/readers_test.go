@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -267,15 +268,27 @@ func TestNoCloneImportOrRestoreTakesHalfARound(t *testing.T) {
 			}
 		}
 		for number, refused := range map[uint64]bool{half.Number: true, target.promote(id).Snapshot: false} {
-			err := target.admin.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-				_, err := must(adminpb.NewAdminClient(conn).Diff(ctx, &adminpb.DiffRequest{Target: &adminpb.Target{Folder: target.top}, From: number, Plan: true})).Recv()
-				return err
-			})
-			if strings.Contains(fmt.Sprint(err), "half a round") != refused {
+			if _, err := target.planRestore(number); strings.Contains(fmt.Sprint(err), "half a round") != refused {
 				t.Errorf("the restore of snapshot %d: %v", number, err)
 			}
 		}
 	})
+}
+
+func (s *testSite) planRestore(snapshot uint64) (incomplete bool, _ error) {
+	err := s.admin.Stream(s.Context(), func(ctx context.Context, conn *grpc.ClientConn) error {
+		stream := must(adminpb.NewAdminClient(conn).Diff(ctx, &adminpb.DiffRequest{Target: &adminpb.Target{Folder: s.top}, From: snapshot, Plan: true}))
+		for {
+			reply, err := stream.Recv()
+			if errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			incomplete = incomplete || reply.Incomplete
+		}
+	})
+	return incomplete, err
 }
 
 func TestCopyAboveAMirrorIsAsOldAsThat(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/workfolder"
+	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/mirrorpb"
 )
@@ -107,11 +108,33 @@ func TestPromotionNamesARoundThatHasNotWaitedForAMount(t *testing.T) {
 	}
 }
 
-func TestCloneNamesAnIncompleteRound(t *testing.T) {
+func TestFaultsAtTheTargetLeaveRoundsWhole(t *testing.T) {
 	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
-		ctx := t.Context()
+		cfg, wire := target.c.Access("stalled")
+		stalled := must(client.Dial(t.Context(), cfg))
+		defer stalled.Close()
+		must(stalled.Mkdir(t.Context(), root, dfs.RootIno, "beside", 0o755))
+		defer wire.Outage(true)()
+		round := func(name string) {
+			source.write(name, 1)
+			target.has(target.now(id).Snapshot, source.tree(0))
+		}
+		round("beside a stalled mount")
+		target.kill()
+		round("after a kill")
+		for _, s := range target.snapshots(meta.MirrorAuthor) {
+			if s.Unflushed {
+				t.Errorf("%s counts as incomplete", s.Name)
+			}
+		}
+	})
+}
+
+func TestCloneAndRestoreNameAnIncompleteRound(t *testing.T) {
+	withMirror(t, func(t *testing.T, source, target *testSite, id uint64) {
+		ctx, rounds := t.Context(), map[uint64]bool{}
 		clone := func(want bool) {
-			target.now(id)
+			rounds[target.now(id).Snapshot] = want
 			for _, from := range []string{"/top", "/top/.dfs-snapshots/@latest"} {
 				req := &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: nonce(), Source: []byte(from), Name: fmt.Append(nil, nonce())}
 				if got := must(callAdmin(ctx, target.site, adminpb.AdminClient.StartTreeJob, req)); got.Job == nil || got.Incomplete != want {
@@ -124,6 +147,12 @@ func TestCloneNamesAnIncompleteRound(t *testing.T) {
 		clone(true)
 		check(source.fs.RemoveXattr(ctx, root, dfs.RootIno, workfolder.RestoringXattr))
 		clone(false) // although that round has nothing to copy
+		target.promote(id)
+		for number, want := range rounds {
+			if got := must(target.planRestore(number)); got != want {
+				t.Errorf("the restore of snapshot %d: incomplete is %v", number, got)
+			}
+		}
 	})
 }
 

@@ -201,7 +201,7 @@ back, the command says which and fails.`,
 	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
-	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes, or if the snapshot has half an import or restore")
+	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes, or if the snapshot has half an import or restore, or is an incomplete round of a mirror")
 	newReadersFlag(cmd, &newReaders)
 	command.RootFlag(cmd, &fromRoot)
 	return cmd
