@@ -3,17 +3,19 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
-func (h history) startMirror() {
+func (h history) startMirror() *process {
 	must(h.t, buildMirror())
 	p := h.process("mirror", "dfs-mirror", "--masters", strings.Join(h.addrs, ","), "--dir", h.cluster.dir+"/mirror")
 	h.t.Cleanup(p.kill)
 	must(h.t, p.start())
+	return p
 }
 
 // fillSite makes a tree with all that a copy must keep, and changeSite changes it in ten ways.
@@ -188,6 +190,20 @@ func TestMirrorFailsOverAndBackAsTheManualHasIt(t *testing.T) {
 		dfs mirror accept site >out; same $B/site site; grep unsent site/.dfs-snapshots/before-rejoin-*/unsent
 		eval "$(grep -o "dfs diff[^']*" out)" | grep 'added  *unsent'
 		echo last >$B/site/last; dfs mirror demote $B/site; dfs mirror promote site; same $B/site site; touch site/new; `+failsWith("rm $B/site/new", "Read-only"))
+}
+
+func TestReplacedPromotionFails(t *testing.T) {
+	a, other := newHistory(t), newCluster(t, options{masters: 1})
+	b := history{other, t, other.mount(t).dir}
+	worker := b.startMirror()
+	a.run(0, "mkdir site; echo one >site/f; export DFS_MASTERS="+a.addrs[0]+"; dfs auth require; dfs auth token --role mirror --path /site -o name >token")
+	b.run(0, "dfs mirror add --token-file "+a.dir+"/token "+a.addrs[0]+" site; ls site/.dfs-snapshots | grep ^mirror >first; echo two >"+a.dir+"/site/f; dfs mirror now site")
+	pid := strconv.Itoa(worker.cmd.Process.Pid)
+	b.run(0, `await() { for i in $(seq 300); do dfs auth log --masters `+b.addrs[0]+` | grep -c ': promote' | grep -qx $1 && return; sleep 0.1; done; exit 1; }
+		kill -STOP `+pid+`; trap 'kill -CONT `+pid+`' EXIT
+		dfs mirror promote site --at $(cat first) --yes 2>replaced & first=$!; await 1
+		dfs mirror promote site --yes 2>second & await 2; kill -CONT `+pid+`; wait $!
+		wait $first && exit 1; grep 'has replaced this one' replaced; grep 'replaces a promotion' second; grep two site/f`)
 }
 
 func TestReleasedDataGetsItsFirstBackupBesideAProgram(t *testing.T) {

@@ -41,7 +41,7 @@ At a demoted source, this makes the folder writable again.`,
 		return g.show(cmd, list...)
 	})
 	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back, or before another promotion is replaced")
 	cmd.Flags().BoolVar(&newReaders, "allow-new-readers", false, "go back although the mirror has been opened to other users since")
 	return cmd
 }
@@ -54,8 +54,13 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes, ne
 		}
 	}
 	goesBack := req.Snapshot != 0 && req.Snapshot != c.State.Snapshot
-	if goesBack {
-		fmt.Fprintf(hints, "warning: %s.\n", transfer.GoesBack)
+	warning := transfer.GoesBack
+	replaces := c.Promoting() && c.PromoteTo != 0 && req.Snapshot == 0
+	if replaces {
+		warning = "this replaces a promotion with --at, and takes the newest round unless that one has gone back already. To wait for it, give the same --at"
+	}
+	if goesBack || replaces {
+		fmt.Fprintf(hints, "warning: %s.\n", warning)
 		if err := command.Confirm(cmd, yes); err != nil {
 			return err
 		}
@@ -66,6 +71,8 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes, ne
 	}
 	if c, err = g.await(cmd, ordered, func(c *mirrorpb.Copy) bool { return c.State.Tried.Promotes >= ordered.Orders.Promotes }); err != nil {
 		return err
+	} else if c.PromoteTo != req.Snapshot {
+		return errors.New("another 'dfs mirror promote' has replaced this one, and may have chosen another moment: see 'dfs mirror list'")
 	} else if c.Kind != mirrorpb.Copy_PROMOTED && c.State.Question != mirrorpb.State_NONE {
 		return fmt.Errorf("the promotion has stopped: %s", c.State.Error)
 	} else if c.Kind != mirrorpb.Copy_PROMOTED {
