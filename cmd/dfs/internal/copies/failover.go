@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,26 +42,31 @@ At a demoted source, this makes the folder writable again.`,
 		return g.show(cmd, list...)
 	})
 	cmd.Flags().StringVar(&at, "at", "", "go back to the source's state of this time, or to this snapshot")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before --at goes back, or before another promotion is replaced")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&newReaders, "allow-new-readers", false, "go back although the mirror has been opened to other users since")
 	return cmd
 }
 
 func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes, newReaders bool) (err error) {
 	req, hints := &mirrorpb.ControlRequest{Copy: c.Id, Verb: mirrorpb.ControlRequest_PROMOTE, Force: newReaders}, cmd.ErrOrStderr()
+	var warnings []string
 	if cmd.Flags().Changed("at") {
-		if req.Snapshot, err = g.snapshotAt(cmd.Context(), c, at); err != nil {
+		chosen, shown, err := g.snapshotAt(cmd.Context(), c, at)
+		if err != nil {
 			return err
 		}
+		if req.Snapshot = chosen.Number; shown != nil {
+			warnings = append(warnings, fmt.Sprintf("the source had the files of %s at that time, and this takes those. But their round had not ended, so .dfs-snapshots/@TIME shows %s: to take that, give its name", chosen.Name, shown.Name))
+		}
+	} else if c.Promoting() && c.PromoteTo != 0 {
+		warnings = append(warnings, "this replaces a promotion with --at, and takes the newest round unless that one has gone back already. To wait for it, give the same --at")
 	}
 	goesBack := req.Snapshot != 0 && req.Snapshot != c.State.Snapshot
-	warning := transfer.GoesBack
-	replaces := c.Promoting() && c.PromoteTo != 0 && req.Snapshot == 0
-	if replaces {
-		warning = "this replaces a promotion with --at, and takes the newest round unless that one has gone back already. To wait for it, give the same --at"
+	if goesBack {
+		warnings = append(warnings, transfer.GoesBack)
 	}
-	if goesBack || replaces {
-		fmt.Fprintf(hints, "warning: %s.\n", warning)
+	if len(warnings) > 0 {
+		fmt.Fprintf(hints, "warning: %s.\n", strings.Join(warnings, ".\nwarning: "))
 		if err := command.Confirm(cmd, yes); err != nil {
 			return err
 		}
@@ -102,27 +108,43 @@ func (g *verbs) promote(cmd *cobra.Command, c *mirrorpb.Copy, at string, yes, ne
 	return nil
 }
 
-func (g *verbs) snapshotAt(ctx context.Context, c *mirrorpb.Copy, when string) (uint64, error) {
+// snapshotAt chooses a round by its name, or by the moment of its source. Elsewhere a time goes by the end of a round. If that
+// gives another one, it is shown.
+func (g *verbs) snapshotAt(ctx context.Context, c *mirrorpb.Copy, when string) (chosen, shown *adminpb.Snapshot, _ error) {
 	if c.Kind != mirrorpb.Copy_MIRROR {
-		return 0, cli.Usagef("--at is for a folder that still follows its source: see 'dfs snapshot restore'")
+		return nil, nil, cli.Usagef("--at is for a folder that still follows its source: see 'dfs snapshot restore'")
 	}
 	list, err := command.Call(ctx, g.Admin, "", adminpb.AdminClient.Snapshots, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: c.Folder}, Own: true})
 	if err != nil {
-		return 0, err
+		return nil, nil, err
 	}
-	limit, noTime := input.Moment(when, time.Now())
-	var best *adminpb.Snapshot
-	var newest time.Time
-	for _, s := range list.Snapshots { // a rollback adds one of an earlier moment
-		moment, err := mirrorpb.MomentOf(s.Name)
-		if err == nil && s.By == meta.MirrorAuthor && (s.Name == when || noTime == nil && !moment.After(limit) && !moment.Before(newest)) {
-			best, newest = s, moment
+	if chosen, shown = roundAt(list.Snapshots, when, time.Now()); chosen == nil {
+		return nil, nil, cli.Usagef("--at=%s: want the name of a round's snapshot, or a time after the oldest: see 'dfs snapshot list --path'", when)
+	}
+	return chosen, shown, nil
+}
+
+func roundAt(list []*adminpb.Snapshot, when string, now time.Time) (chosen, shown *adminpb.Snapshot) {
+	limit, noTime := input.Moment(when, now)
+	var chosenAt, shownAt time.Time
+	for _, s := range list { // a rollback adds one of an earlier moment
+		switch moment, err := mirrorpb.MomentOf(s.Name); {
+		case err != nil || s.By != meta.MirrorAuthor:
+		case s.Name == when:
+			return s, nil
+		case noTime == nil:
+			if !moment.After(limit) && !moment.Before(chosenAt) {
+				chosen, chosenAt = s, moment
+			}
+			if !time.Unix(0, s.TimeNanos).After(limit) {
+				shown, shownAt = s, moment
+			}
 		}
 	}
-	if best == nil {
-		return 0, cli.Usagef("--at=%s: want the name of a round's snapshot, or a time after the oldest: see 'dfs snapshot list --path'", when)
+	if shownAt.Equal(chosenAt) {
+		return chosen, nil
 	}
-	return best.Number, nil
+	return chosen, shown
 }
 
 func (g *verbs) newDemote() *cobra.Command {
