@@ -32,6 +32,9 @@ type File struct {
 // ErrSkip is for the errors of a content. With Staging the name then stays as it is, and Options.Lost hears the error.
 var ErrSkip = errors.New("not copied")
 
+// ErrNoExchange is why a folder does not get its name. A bucket with versions renames no folder with files.
+var ErrNoExchange = errors.New("move what has this name in the target away, and run this again: a bucket with versions cannot exchange it for a folder at once")
+
 const stagedMax = 4096 // names that wait for one sync
 
 func (p place) isStaged() bool { return p.in != nil && workfolder.IsStaged(p.in.attr.Ino, p.name) }
@@ -179,7 +182,7 @@ func (w *writer) nameDir(ctx context.Context, d *dir) error {
 		return w.fs.Rename(ctx, root, d.in.attr.Ino, d.staged().name, d.in.attr.Ino, d.name, dfs.RenameExchange)
 	})
 	if errors.Is(err, dfs.EXDEV) {
-		return fmt.Errorf("%w: move what has this name in the target away, and run this again: a bucket with versions cannot exchange it for a folder at once", ErrSkip)
+		return fmt.Errorf("%w: %w", ErrSkip, ErrNoExchange)
 	} else if _, refused := errors.AsType[dfs.Errno](err); refused {
 		return fmt.Errorf("%w: move what has this name in the target away: %v", ErrSkip, err)
 	}

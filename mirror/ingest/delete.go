@@ -31,6 +31,11 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 	case e.Kind == tree.Enter && old.IsDir() && old.Size > 0 && j.kinship(e, old) == unmounted:
 		return errors.New("a file system was mounted there in an earlier run: mount it, exclude it, or remove its copy yourself")
 	case e.recreated:
+		if old.Size > 0 {
+			if versioned, err := j.leaderSays(ctx, old.Ino, &mirrorpb.DeltaRequest{Versioned: true}); versioned || err != nil {
+				return cmp.Or(err, folder.ErrNoExchange)
+			}
+		}
 		return j.mayEmpty(ctx, from, e.path(), old, true)
 	case old.Type() == e.Type() || !folder.HoldsData(old):
 		return j.mayFill(ctx, e, old)
@@ -45,6 +50,11 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 		return j.mayEmpty(ctx, from, e.path(), old, false)
 	}
 	return nil
+}
+
+// replacesVersion reports whether a folder takes the name of a file in a bucket with versions. Only an empty one can.
+func (j *job) replacesVersion(e *entry) bool {
+	return e.Kind == tree.Enter && e.old.IsFile() && e.old.Flags&dfs.FlagVersioned != 0 && !j.fromBucket() // see stepAside
 }
 
 func (j *job) hasSettings(ctx context.Context, dir *dfs.Attr) (bool, error) {

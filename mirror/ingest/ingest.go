@@ -215,11 +215,19 @@ func (j *job) noteOwed(slot *dfs.Attr) {
 	}
 }
 
-// source turns entries into records. It holds the top back, so that a refusal changes nothing.
+// source turns entries into records. It holds a folder back until the next entry shows whether it is empty, if a refusal depends on that.
 func (j *job) source(from origin) tree.Source {
 	return func(ctx context.Context, sink tree.Sink) error {
-		var held, barred *entry
+		var held, barred, unlessEmpty *entry
 		return from.feed(ctx, func(e *entry) error {
+			if dir := unlessEmpty; dir != nil {
+				if unlessEmpty = nil; e.Kind != tree.Leave {
+					barred = dir
+					j.skip(dir.path(), folder.ErrNoExchange)
+				} else if err := sink(ctx, &dir.Record); err != nil {
+					return err
+				}
+			}
 			if barred != nil {
 				if e.Kind == tree.Leave && e.in == barred {
 					barred = nil
@@ -258,6 +266,10 @@ func (j *job) source(from origin) tree.Source {
 				}
 				j.noteCopy(held, &j.top)
 				held = nil
+			}
+			if j.replacesVersion(e) {
+				unlessEmpty = e
+				return nil
 			}
 			err := sink(ctx, &e.Record)
 			if e.Kind == tree.Put && err == nil {

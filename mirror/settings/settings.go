@@ -137,7 +137,7 @@ func LessSafe(source, target dfs.Layout) string {
 // LostVersions names each folder with versioning that overlaps a part of the tree.
 func LostVersions(encoded []byte, part string) (lost []error) {
 	for _, at := range versionedAt(decode(encoded), part) {
-		lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: switch versioning, object lock and lifecycle rules on again", at))
+		lost = append(lost, fmt.Errorf("the copy of %.200q has no old versions and no locks: check that versioning, object lock and lifecycle rules are on", at))
 	}
 	return lost
 }

@@ -70,6 +70,12 @@ func TestImportIntoABucketWithVersions(t *testing.T) {
 		t.Error("a file whose name a folder has taken has no version")
 	}
 
+	h.run(0, env+`mkdir -p again/d1 again/d2; cd again; touch d1/f d2/f f1 f2; dfs import . ../box/again
+		mv d1 d2 ..; rm f1 f2; for d in d1 d2 f1 f2; do mkdir -p $d/sub; echo new >$d/sub/new; done; echo x >other; cd ..
+		for flag in --dry-run --yes; do dfs import again box/again --delete $flag >said 2>&1 && exit 1; cat said
+			test $(grep -c '^not kept: box/again/[df][12]: .*away' said) = 4; test $(grep -c '^not kept' said) = 4; done
+		grep 'verified 1 file' said; rm -r box/again/[df][12]; dfs import again box/again --delete --yes; diff -r again box/again`)
+
 	h.run(0, env+"mkdir many; echo x >many/0; for i in $(seq 40); do ln many/0 many/$i; done; "+failsWith("dfs import many box/many", "this one is a copy")+
 		"diff -r many box/many; ls -i box/many >before; "+failsWith("dfs import many box/many", "this one is a copy")+"ls -i box/many | cmp - before")
 }
