@@ -81,7 +81,7 @@ func (tx *tx) inheritRules(heir, old *row.Inode) error {
 // SpentRules returns the changes that remove the rules of some folders which no snapshot has any more.
 func (v View) SpentRules() (list []Entry, err error) {
 	err = v.EachEntry(FormerRulesTable, 0, func(e Entry) (bool, error) {
-		_, known, err := v.areaOf(dfs.Ino(e.Key))
+		_, known, err := v.LastArea(dfs.Ino(e.Key))
 		if !known {
 			list = append(list, Entry{Table: e.Table, Key: e.Key, Revision: e.Revision + 1})
 		}

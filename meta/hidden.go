@@ -70,7 +70,7 @@ func (v View) showing(ino dfs.Ino) (Snapshot, error) {
 		return s, err
 	}
 	if !isLink(ino) {
-		area, _, err := v.areaOf(ino.Real())
+		area, _, err := v.LastArea(ino.Real())
 		if err != nil {
 			return s, err
 		}

@@ -107,7 +107,7 @@ func (tx *tx) recount() (did bool, err error) {
 		return true, nil
 	})
 	for _, old := range found {
-		area, _, areaErr := tx.v.areaOf(dfs.Ino(row.Number(old.K, 0)))
+		area, _, areaErr := tx.v.LastArea(dfs.Ino(row.Number(old.K, 0)))
 		born, plain := row.CutBorn(old.Row)
 		if err = cmp.Or(err, areaErr, tx.dropOld(old.K, old.last)); err == nil && tx.memo.upTo(old.last) > born {
 			err = tx.putOld(old.K, tx.memo.upTo(old.last), withArea(area, born, plain))

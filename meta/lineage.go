@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"cmp"
 	"slices"
 
 	"dfs"
@@ -141,8 +140,8 @@ func (v View) EachAbove(area dfs.Ino, fn func(dfs.Ino) (bool, error)) error {
 	return nil
 }
 
-// areaOf returns the latest area of an inode of today or of some snapshot. known is false if no row has the inode.
-func (v View) areaOf(ino dfs.Ino) (area dfs.Ino, known bool, err error) {
+// LastArea returns the latest area of an inode of today or of some snapshot. known is false if no row has the inode.
+func (v View) LastArea(ino dfs.Ino) (area dfs.Ino, known bool, err error) {
 	k := row.Key1(row.KindInode, uint64(ino))
 	stored, err := v.Rows.Get(k)
 	if err == nil && stored == nil {
@@ -223,7 +222,7 @@ func (v View) WhyAbsent(e row.Dentry) error {
 	if e.Mode == dfs.TypeDir { // a purge takes only files
 		return ErrLeftOut
 	}
-	area, known, err := v.present().areaOf(e.Ino)
+	area, known, err := v.present().LastArea(e.Ino)
 	if err != nil || !known {
 		return orVerdict(err, dfs.ENOENT)
 	}
@@ -231,32 +230,4 @@ func (v View) WhyAbsent(e row.Dentry) error {
 		return orVerdict(err, dfs.ENOENT)
 	}
 	return ErrLeftOut
-}
-
-// Apart returns those of some folders that are neither in nor above one of some areas. Folders of snapshots are among them.
-func (v View) Apart(areas, folders []dfs.Ino) (map[dfs.Ino]bool, error) {
-	wanted, above, apart := map[dfs.Ino]bool{}, map[dfs.Ino]bool{dfs.RootIno: true}, map[dfs.Ino]bool{}
-	for _, at := range areas {
-		for wanted[at] = true; !above[at]; {
-			in, err := v.InodeRow(at)
-			if err != nil {
-				return nil, err
-			}
-			if above[at] = true; in != nil {
-				at = in.Parent
-			}
-		}
-	}
-	for _, folder := range folders {
-		area, _, err := v.areaOf(folder)
-		apart[folder] = !above[folder] && (!folder.IsHidden() || folder.InSnapshot())
-		err = cmp.Or(err, v.EachAbove(area, func(at dfs.Ino) (bool, error) {
-			apart[folder] = apart[folder] && !wanted[at]
-			return apart[folder], nil
-		}))
-		if err != nil {
-			return nil, err
-		}
-	}
-	return apart, nil
 }

@@ -270,7 +270,7 @@ func (o *RemoveVolume) removeTop(tx *tx, x *Volume) error {
 
 // Forgettable reports whether no snapshot needs the area of a removed volume any more, and its folder is freed.
 func (v View) Forgettable(top dfs.Ino) (bool, error) {
-	if _, known, err := v.areaOf(top); err != nil || known {
+	if _, known, err := v.LastArea(top); err != nil || known {
 		return false, err
 	}
 	s, err := v.Schedule(top)
@@ -286,7 +286,7 @@ func (v View) Forgettable(top dfs.Ino) (bool, error) {
 func (v View) AreasInUse() (map[dfs.Ino]bool, error) {
 	used := map[dfs.Ino]bool{}
 	err := v.Rows.Scan(row.Key0(row.KindOrphan), row.Key0(row.KindOrphan+1), func(k, _ []byte) (bool, error) {
-		area, _, err := v.areaOf(dfs.Ino(row.Number(k, 0)))
+		area, _, err := v.LastArea(dfs.Ino(row.Number(k, 0)))
 		used[area] = true
 		return true, err
 	})

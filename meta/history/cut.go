@@ -27,7 +27,7 @@ func (k *Keeper) newCut(areas []dfs.Ino) (*lease.Cut, error) {
 		return c, nil
 	}
 	return c, k.node.Frozen(func(v meta.View) (err error) {
-		c.Blind, err = v.Apart(areas, tops)
+		c.Blind, err = query.Apart(v, areas, tops)
 		return err
 	})
 }

@@ -1,0 +1,36 @@
+package query
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/meta"
+)
+
+// Apart returns those of some folders that are neither in nor above one of some areas. Folders of snapshots are among them.
+func Apart(v meta.View, areas, folders []dfs.Ino) (map[dfs.Ino]bool, error) {
+	wanted, above, apart := map[dfs.Ino]bool{}, map[dfs.Ino]bool{dfs.RootIno: true}, map[dfs.Ino]bool{}
+	for _, at := range areas {
+		for wanted[at] = true; !above[at]; {
+			in, err := v.InodeRow(at)
+			if err != nil {
+				return nil, err
+			}
+			if above[at] = true; in != nil {
+				at = in.Parent
+			}
+		}
+	}
+	for _, folder := range folders {
+		area, _, err := v.LastArea(folder)
+		apart[folder] = !above[folder] && (!folder.IsHidden() || folder.InSnapshot())
+		err = cmp.Or(err, v.EachAbove(area, func(at dfs.Ino) (bool, error) {
+			apart[folder] = apart[folder] && !wanted[at]
+			return apart[folder], nil
+		}))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return apart, nil
+}
