@@ -79,7 +79,7 @@ func (f Version) Ancestors(top dfs.Ino, read func(dfs.Ino) (Version, error)) (li
 type gates struct {
 	then   Version
 	later  []Version    // its last version, and its heirs
-	aside  []Version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
+	aside  []Version    // above it only then, or only now, or no longer above its old parent. If it has moved, also the folder where the two paths meet
 	common [][2]Version // the rest above it, then and now. The nearest comes first
 }
 
@@ -91,8 +91,12 @@ func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
 	g.later, err = today.Later(g.then)
 	then, thenErr := g.then.Ancestors(top, v.Framed)
 	now, nowErr := g.later[0].Ancestors(top, today.Latest)
+	passed, passedErr := now, error(nil) // by a user who comes through its old parent, wherever that is today
+	if g.later[0].Parent != folder.Parent {
+		passed, passedErr = g.then.Ancestors(top, today.Latest)
+	}
 	n := 0
-	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
+	for n < min(len(then), len(now), len(passed)) && then[n].Ino == now[n].Ino && passed[n].Ino == now[n].Ino {
 		n++
 	}
 	if g.aside = slices.Concat(then[n:], now[n:]); len(g.aside) > 0 && n > 0 {
@@ -104,9 +108,10 @@ func (v View) gatesOf(folder *row.Inode) (g gates, err error) {
 	}
 	for _, heir := range g.later[1:] {
 		place, placeErr := heir.Ancestors(top, today.Latest)
-		g.aside, err = append(g.aside, slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(then) })...), cmp.Or(err, placeErr)
+		place = slices.DeleteFunc(place, func(f Version) bool { return f.isAmong(then) && f.isAmong(passed) })
+		g.aside, err = append(g.aside, place...), cmp.Or(err, placeErr)
 	}
-	return g, cmp.Or(err, thenErr, nowErr)
+	return g, cmp.Or(err, thenErr, nowErr, passedErr)
 }
 
 // pass checks the old permissions and the gates.

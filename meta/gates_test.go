@@ -92,3 +92,43 @@ func TestWhoEntersAnOldFolder(t *testing.T) {
 		})
 	}
 }
+
+// Whoever comes through the old parent of a folder has not passed the folders which that parent has left.
+func TestOldParentIsNoWayAroundAPrivateFolder(t *testing.T) {
+	const team, shared, secret, bob = 16, 17, 18, 6
+	keep := &Rename{Parent: shared, Name: "secret", NewParent: team, NewName: "secret"}
+	publish := &Rename{Parent: team, Name: "shared", NewParent: dfs.RootIno, NewName: "shared"}
+	shut := &SetAttr{Ino: team, Mode: new(uint32(0o700))}
+	for name, c := range map[string]struct {
+		since  []Op
+		enters bool
+	}{
+		"it stays in a private folder": {since: []Op{keep, shut, publish}},
+		"and is removed there":         {since: []Op{keep, shut, publish, &Rmdir{Parent: team, Name: "secret"}}},
+		"it stays in an open folder":   {since: []Op{keep, publish}, enters: true},
+		"it moves with its parent":     {since: []Op{shut, publish}, enters: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			b.do(&Create{Parent: dfs.RootIno, Name: "team", Ino: team, Mode: dfs.TypeDir | 0o755})
+			b.do(&Create{Parent: team, Name: "shared", Ino: shared, Mode: dfs.TypeDir | 0o755})
+			b.do(&Create{Parent: shared, Name: "secret", Ino: secret, Mode: dfs.TypeDir | 0o755})
+			slot := row.SlotOf(b.own(&PutSnapshot{Name: "s"}).Token)
+			for _, op := range c.since {
+				b.do(op)
+			}
+			if free, _ := b.view().Reapable(secret); free {
+				b.own(&Reap{Inodes: []dfs.Ino{secret}})
+			}
+			cred := dfs.Cred{UID: bob, GID: bob}
+			a, err := b.view().Lookup(cred, dfs.Ino(shared).In(slot), "secret")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err = b.view().ReadDir(cred, a.Ino, 0, 1, false); (err == nil) != c.enters || (a.Mode&0o005 != 0) != c.enters {
+				t.Errorf("another user sees the mode %o, and a listing says: %v", a.Mode, err)
+			}
+			b.check()
+		})
+	}
+}
