@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"encoding/binary"
 	"sync"
 	"time"
 
@@ -100,6 +101,26 @@ func (dir *listing) answer(now time.Time, beginning, end bool, lease uint64) (dr
 		return drop
 	}
 	return end
+}
+
+// isPersonal reports whether the listing of a node may depend on its caller, as that of the trash does.
+func (fs *fileSystem) isPersonal(node uint64) bool {
+	ino, l := fs.ino(node), &fs.listings
+	if !ino.IsHidden() {
+		return isAlias(node)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return isAlias(node) || l.of[ino] == nil || l.of[ino].lease == 0
+}
+
+// endUncached ends a listing with half an entry, which the kernel skips. An empty reply would complete its cached listing.
+// Dropping the pages is not enough against that: another user's listing can fill them again before the reply arrives.
+func endUncached(out *gofuse.DirEntryList) {
+	const nameLenAt = 16 // in struct fuse_dirent
+	if out.AddDirEntry(gofuse.DirEntry{Name: "."}) {
+		binary.NativeEndian.PutUint32(out.Bytes()[nameLenAt:], dfs.NameMax)
+	}
 }
 
 // invalidateListing makes the kernel forget the listing of a folder, and its attributes. listed is

@@ -315,11 +315,15 @@ func (s *shortNames) list(cancel <-chan struct{}, in *gofuse.ReadIn, out *gofuse
 	if in.NodeId != node {
 		s.kernel.server.InodeNotify(node, 0, 0) // the kernel must keep no listing of it
 	}
+	var omit omit
 	if inShortTrash(in.NodeId) {
-		return do(cancel, in, out, s.isDismissed)
-	}
-	if !s.noteVisit(&in.InHeader) {
+		omit = s.isDismissed
+	} else if !s.noteVisit(&in.InHeader) {
 		return gofuse.EBUSY
 	}
-	return do(cancel, in, out, nil)
+	status := do(cancel, in, out, omit)
+	if status.Ok() && len(out.Bytes()) == 0 && (in.NodeId != node || s.isPersonal(node)) {
+		endUncached(out)
+	}
+	return status
 }
