@@ -195,7 +195,7 @@ func (w *world) restore(User) *move {
 	old := pick(w, slices.Concat(s.top.folders(), s.top.all()))
 	at := old.path()
 	folder, now := w.tree.find(path.Dir(at)), w.tree.find(at)
-	if folder == nil || now != nil && same(now, old) || now == nil && !w.fits(folder, old, true) {
+	if folder == nil || now != nil && (same(now, old) || w.purgeIsInTheWay(now, old)) || now == nil && !w.fits(folder, old, true) {
 		return nil
 	}
 	var change []charge
@@ -203,7 +203,7 @@ func (w *world) restore(User) *move {
 		change = used(now, -1)
 	}
 	for _, f := range old.folders() {
-		for _, name := range f.purged {
+		for name := range f.purged {
 			if stays := w.tree.find(path.Join(f.path(), name)); stays != nil {
 				change = append(change, used(stays, 1)...)
 			}
@@ -234,10 +234,29 @@ func (w *world) restore(User) *move {
 	}}
 }
 
+// purgeIsInTheWay reports whether a restore may refuse, or end in part, because a file stays whose old version was purged. That has
+// another path today, or the old permissions of a folder could open it. The model knows neither outcome.
+func (w *world) purgeIsInTheWay(now, old *node) bool {
+	for _, f := range old.folders() {
+		for name, purged := range f.purged {
+			at := path.Join(f.path(), name)
+			if slices.ContainsFunc(now.files(), func(n *node) bool { return n.path() != at && slices.Contains(purged.kin(), n) }) {
+				return true
+			}
+			for above := f; w.tree.find(at) != nil && above.within(old); above = above.parent {
+				if w.tree.find(above.path()).perms != above.perms {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // same reports whether a restore has nothing to do.
 func same(now, old *node) bool {
 	kids := maps.Clone(now.kids)
-	maps.DeleteFunc(kids, func(name string, _ *node) bool { return slices.Contains(old.purged, name) })
+	maps.DeleteFunc(kids, func(name string, _ *node) bool { return old.purged[name] != nil })
 	return now.perms == old.perms && now.data == old.data && maps.EqualFunc(kids, old.kids, same)
 }
 
@@ -249,7 +268,7 @@ func (w *world) bringBack(folder, now, old *node) {
 	}
 	if now == nil {
 		folder.add(old.name, old.copy())
-		for _, heir := range folder.kids[old.name].folders() {
+		for _, heir := range folder.kids[old.name].all() {
 			was := heir.today.today
 			heir.inherit(was)
 			heir.border, heir.limit, heir.rule = was.limit > 0, was.limit, was.rule
@@ -257,7 +276,7 @@ func (w *world) bringBack(folder, now, old *node) {
 		return
 	}
 	for _, name := range now.kidNames() {
-		if old.kids[name] == nil && !slices.Contains(old.purged, name) {
+		if old.kids[name] == nil && old.purged[name] == nil {
 			now.kids[name].removeAll(root, true)
 		}
 	}
@@ -271,7 +290,7 @@ func (w *world) bringBack(folder, now, old *node) {
 }
 
 // purge must take each file that a snapshot or the trash has at the path, or in today's folder of that path.
-// It may take other files that have had this name, and no others.
+// It may take other files that have had this name, with their originals and restored copies, and no others.
 func (w *world) purge(User) *move {
 	target := pick(w, pick(w, w.snapshots).top.files())
 	if target == nil {
@@ -297,7 +316,8 @@ func (w *world) purge(User) *move {
 				must[old.today] = true
 			}
 		}
-		w.forget(must, slices.DeleteFunc(spots, func(s spot) bool { return !slices.Contains(file(s).names, name) }))
+		hadName := func(n *node) bool { return slices.Contains(n.names, name) }
+		w.forget(must, slices.DeleteFunc(spots, func(s spot) bool { return !slices.ContainsFunc(file(s).kin(), hadName) }))
 	}, "purge", "--root", at, "--yes", "--other-paths")
 }
 
@@ -321,7 +341,7 @@ func (w *world) forget(gone map[*node]bool, doubtful []spot) {
 		for _, old := range s.root.files() {
 			if gone[old.today] {
 				delete(old.parent.kids, old.name)
-				old.parent.purged = append(old.parent.purged, old.name)
+				old.parent.purged[old.name] = old.today
 			}
 		}
 	}

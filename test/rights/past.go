@@ -53,14 +53,31 @@ func oldRight(u User, old *node, want uint32) verdict {
 	now := old.today
 	place := is(now.reached(u))
 	for n := now; n != nil && n.shut != nil; n = n.parent {
-		if n.shut[u.ID] == n.reached(u) {
+		if n.laidOpen || n.shut[u.ID] == n.reached(u) {
 			place = either // the folders above its last place have changed since its removal
 		}
 	}
 	return min(then, is(now.grants(u, want)), place, heirsRight(u, now, want))
 }
 
-// inherit makes a restored folder the heir of the one that the snapshot had.
+// kin returns a file with its original and its restored copies.
+func (n *node) kin() []*node {
+	if n.family == nil {
+		return []*node{n}
+	}
+	return *n.family
+}
+
+// noteOpened follows each step. The leader forgets the last place of a removed folder once that protects nothing.
+func (s *snapshot) noteOpened() {
+	for _, old := range s.top.folders() {
+		for n := old.today; n != nil && n.shut != nil; n = n.parent {
+			n.laidOpen = n.laidOpen || slices.ContainsFunc(users, func(u User) bool { return n.shut[u.ID] && n.reached(u) })
+		}
+	}
+}
+
+// inherit makes a restored file or folder the heir of the one that the snapshot had.
 func (n *node) inherit(from *node) {
 	if from.family == nil {
 		from.family = &[]*node{from}

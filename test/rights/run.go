@@ -161,6 +161,9 @@ func (w *world) make(k kind, m *move) error {
 			n.ino, n.today = w.inode(n.path()), nil
 		}
 	}
+	for _, s := range w.snapshots {
+		s.noteOpened()
+	}
 	if m.allowed {
 		w.count(k.name)
 	} else {

@@ -17,17 +17,18 @@ type node struct {
 	parent *node
 	kids   map[string]*node // nil for a file
 	data   string
-	today  *node    // in a snapshot: what this is a copy of
-	purged []string // in a snapshot: the names that a purge has taken
+	today  *node            // in a snapshot: what this is a copy of
+	purged map[string]*node // in a snapshot: the files that a purge has taken, as they are today
 
-	ino     uint64
-	names   []string        // all that it has had
-	shut    map[uint32]bool // of a removed one: the users that could not reach it at its removal
-	border  bool
-	limit   int    // bytes of its quota; 0: none
-	rule    string // of its trash: "1d", "off", or none
-	trashed []*entry
-	family  *[]*node // a folder and the copies that restores have made of it, the oldest first
+	ino      uint64
+	names    []string        // all that it has had
+	shut     map[uint32]bool // of a removed one: the users that could not reach it at its removal
+	laidOpen bool            // since then, one of them could reach its last place
+	border   bool
+	limit    int    // bytes of its quota; 0: none
+	rule     string // of its trash: "1d", "off", or none
+	trashed  []*entry
+	family   *[]*node // a file or folder and the copies that restores have made of it, the oldest first
 }
 
 // entry is a node in the trash of its last folder.
@@ -103,7 +104,7 @@ func (n *node) add(name string, kid *node) {
 func (n *node) copy() *node {
 	c := &node{perms: n.perms, data: n.data, today: n}
 	if n.isFolder() {
-		c.kids = map[string]*node{}
+		c.kids, c.purged = map[string]*node{}, map[string]*node{}
 		for name, kid := range n.kids {
 			c.add(name, kid.copy())
 		}
@@ -118,7 +119,7 @@ func (n *node) keepsRemoved() bool {
 
 // remove takes the name of a file or of an empty folder away. A folder whose trash has entries always goes to the trash.
 func (n *node) remove(by User, toTrash bool) {
-	n.shut = map[uint32]bool{}
+	n.shut, n.laidOpen = map[uint32]bool{}, false
 	for _, u := range users {
 		n.shut[u.ID] = !n.reached(u)
 	}
