@@ -108,7 +108,7 @@ func (kp *keeper) put(k []byte, born uint64, plain []byte) error {
 	return kp.Table.Set(k, kp.value)
 }
 
-// LastArea returns the area of a row. The command has nearly always read its inode.
+// areaOf returns the area of a row. The command has nearly always read its inode.
 func (kp *keeper) areaOf(k []byte) (dfs.Ino, error) {
 	tx, ino := kp.tx, dfs.Ino(row.Number(k, 0))
 	if tx.memo.level < areaLevel && tx.memo.Rules&RuleAreaHistory == 0 {

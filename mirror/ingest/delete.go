@@ -39,7 +39,7 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 		return j.mayEmpty(ctx, from, e.path(), old, true)
 	case old.Type() == e.Type() || !folder.HoldsData(old):
 		return j.mayFill(ctx, e, old)
-	case old.IsFile() && j.fromBucket() && j.DryRun: // see stepAside
+	case old.IsFile() && j.stepsAside() && j.DryRun:
 	case !j.Delete && old.IsDir():
 		return errors.New("a folder has this name in the target: --delete replaces it")
 	case !j.Delete:
@@ -54,8 +54,11 @@ func (j *job) mayReplace(ctx context.Context, from origin, e *entry) error {
 
 // replacesVersion reports whether a folder takes the name of a file in a bucket with versions. Only an empty one can.
 func (j *job) replacesVersion(e *entry) bool {
-	return e.Kind == tree.Enter && e.old.IsFile() && e.old.Flags&dfs.FlagVersioned != 0 && !j.fromBucket() // see stepAside
+	return e.Kind == tree.Enter && e.old.IsFile() && e.old.Flags&dfs.FlagVersioned != 0 && !j.stepsAside()
 }
+
+// stepsAside reports whether a file makes way for a folder of its name, as among objects: see stepAside. A backup in a bucket has no objects.
+func (j *job) stepsAside() bool { return j.fromBucket() && j.backup == "" }
 
 func (j *job) hasSettings(ctx context.Context, dir *dfs.Attr) (bool, error) {
 	if dir.Area == dir.Ino || dir.Flags&dfs.FlagOwnPolicy != 0 {
