@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// exact is the most that an exact heartbeat takes. A slower one changes the skew only if the old value cannot be right.
+	// exact is the most that an exact heartbeat takes. A slower one changes the skew only as far as the old value cannot be right.
 	exact = 10 * time.Millisecond
 
 	// stepMin is the least step that counts as a wall clock that was set. Smaller steps between heartbeats come from a clock
@@ -41,16 +41,15 @@ func (r *reading) aheadAt(m Moment) time.Duration {
 // Skew is safe for concurrent use. Its zero value trusts this machine's clock.
 type Skew struct{ last atomic.Pointer[reading] }
 
-// Note takes the time in the reply to a heartbeat. The leader most likely read its clock in the middle between request and reply.
+// Note takes the time in the reply to a heartbeat. The leader read its clock between request and reply, which bounds the skew.
+// The middle is no good guess: a request that waits seconds for a connection is answered at once.
 func (s *Skew) Note(sent Moment, took time.Duration, leader time.Time) {
-	now := &reading{ahead: leader.Sub(sent.Wall.Add(took / 2)), offset: sent.offset()}
-	if old := s.last.Load(); old != nil && took > exact && (now.ahead-old.aheadAt(sent)).Abs() <= took/2 {
-		return
+	var guess time.Duration // that the clocks agree
+	if old := s.last.Load(); old != nil && took > exact {
+		guess = old.aheadAt(sent)
 	}
-	if now.ahead.Abs() < took/2 {
-		now.ahead = 0 // within what can be measured
-	}
-	s.last.Store(now)
+	most := leader.Sub(sent.Wall)
+	s.last.Store(&reading{ahead: min(max(guess, most-took), most), offset: sent.offset()})
 }
 
 // Leader returns the leader's wall clock at a moment.
