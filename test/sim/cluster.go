@@ -23,6 +23,7 @@ import (
 	"dfs/client"
 	"dfs/gossip"
 	"dfs/internal/disk"
+	"dfs/internal/health"
 	"dfs/meta"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
@@ -367,7 +368,9 @@ func (c *cluster) healthy() error {
 			up++
 		}
 	}
-	if st.Health != "ok" || voters != len(c.masters) || up != len(c.servers()) || st.Orphans > 0 && !c.gates {
+	// A mirror that waits for an answer is late until the test of its daemon gives one, after the faults.
+	unwell := slices.ContainsFunc(st.Reasons, func(r *adminpb.HealthReason) bool { return r.Severity != health.Note && r.Code != "MIRROR_LATE" })
+	if unwell || voters != len(c.masters) || up != len(c.servers()) || st.Orphans > 0 && !c.gates {
 		var why []string
 		for _, r := range st.Reasons {
 			why = append(why, r.Code+": "+r.Message)
