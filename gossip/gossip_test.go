@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -304,15 +303,19 @@ func FuzzMetadata(f *testing.F) {
 			f.Fatal(err)
 		}
 		f.Add(b)
+		f.Add(b[:len(b)-metaKept-1-metaFigures]) // as older daemons send it
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeMeta(b)
 		if err != nil {
 			return
 		}
-		again, err := encodeMeta(m)
-		if err != nil || !bytes.HasPrefix(b, again) {
-			t.Errorf("%+v does not encode to what it came from: %v", m, err)
+		// The bytes may differ: optional fields are added, and unknown ones dropped.
+		if b, err = encodeMeta(m); err != nil {
+			t.Fatalf("%+v does not encode: %v", m, err)
+		}
+		if again, err := decodeMeta(b); err != nil || again != m {
+			t.Errorf("%+v comes back as %+v: %v", m, again, err)
 		}
 	})
 }
