@@ -121,13 +121,13 @@ func TestNamesStayKnownWhenFilesChange(t *testing.T) {
 		"written by another mount": func(i int) { must(t, os.WriteFile(name(other, i), []byte("two"), 0o644)) },
 	}
 	for what, change := range changes {
-		// The kernel's caches expire after some seconds, then it asks once. A few tries avoid that moment.
+		// Names of a shared folder expire each second, then the kernel asks once. Forgetting them at each change makes ten lookups.
 		must(t, eventually(20*time.Second, "names that stay known", func() error {
 			for i := range files {
 				_, err := os.Stat(name(m, i))
 				must(t, err)
 			}
-			before := m.requests(t, "lookup")
+			before, began := m.requests(t, "lookup"), time.Now()
 			for i := range 10 {
 				change(i)
 				for k := range files {
@@ -135,7 +135,8 @@ func TestNamesStayKnownWhenFilesChange(t *testing.T) {
 					must(t, err)
 				}
 			}
-			if n := m.requests(t, "lookup") - before; n >= files {
+			expiries := min(int(time.Since(began)/time.Second), 4)
+			if n := m.requests(t, "lookup") - before; n >= files*(1+expiries) {
 				return fmt.Errorf("%d names were looked up after 10 files were %s", n, what)
 			}
 			return nil
