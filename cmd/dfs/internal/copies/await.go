@@ -24,10 +24,14 @@ const mendRepository = "give the packs that 'restic check --read-data' names to 
 // lineEvery is the time between lines of progress, without a terminal.
 const lineEvery = 10 * time.Second
 
+// startGrace is how long a command waits for a dfs-mirror that the leader has not heard of. A script may have just started it.
+const startGrace = 15 * time.Second
+
 // await shows the progress of a copy until ended says so, and returns the copy as it is then.
 func (g *verbs) await(cmd *cobra.Command, was *mirrorpb.Copy, ended func(*mirrorpb.Copy) bool) (*mirrorpb.Copy, error) {
 	hints, terminal := cmd.ErrOrStderr(), command.IsTerminal(os.Stderr)
-	for version, shown := uint64(0), time.Now(); ; {
+	began := time.Now()
+	for version, shown := uint64(0), began; ; {
 		list, err := g.list(cmd.Context(), version)
 		if terminal {
 			fmt.Fprint(cli.Raw(hints), "\r\x1b[K")
@@ -44,7 +48,7 @@ func (g *verbs) await(cmd *cobra.Command, was *mirrorpb.Copy, ended func(*mirror
 			return c, nil
 		case c.Paused || c.Kind != was.Kind:
 			return nil, fmt.Errorf("the %s has been %s meanwhile", g.noun, stateOf(c))
-		case c.NeedsWorker() && list.Unattended:
+		case c.NeedsWorker() && list.Unattended && time.Since(began) >= startGrace:
 			return nil, errUnattended
 		case terminal:
 			fmt.Fprint(hints, progressText(c.Progress))
