@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,6 +28,18 @@ const (
 		echo page | dd of=large bs=4096 seek=2 conv=notrunc; echo two >same; touch -d @1 same; cd ..; `
 	sameTrees = `same() { rsync -niaHAXc --exclude .s3-uploads --delete $1/ $2 >all; sed '/ \.\/$/d' all >said; cat said; test ! -s said; }; `
 )
+
+func TestCommandWaitsForAMirrorDaemonThatIsStarting(t *testing.T) {
+	h := newHistory(t)
+	must(t, buildMirror())
+	h.run(0, "V="+t.TempDir()+"; export DFS_MANIFEST=$V/manifest RESTIC_PASSWORD_FILE=pw; echo secret >pw; mkdir d; "+
+		failsWith("dfs backup add d $V/r", "no dfs-mirror runs"))
+	ended := make(chan error, 1)
+	go func() { ended <- h.try(0, "dfs backup now d") }()
+	time.Sleep(2 * time.Second)
+	h.startMirror()
+	must(t, <-ended)
+}
 
 func TestBackupRestoredInPlaceGetsNoNewReader(t *testing.T) {
 	h := newHistory(t)
