@@ -86,6 +86,7 @@ type cluster struct {
 	ttl      time.Duration
 	security security
 	damaged  dfs.ChunkID // the last damaged chunk that was checked on the servers
+	expected string      // the code of a warning that does not count against health
 
 	memberMu sync.Mutex
 	chunks   []*daemon // +checklocks:memberMu — that are part of the cluster
@@ -368,8 +369,10 @@ func (c *cluster) healthy() error {
 			up++
 		}
 	}
-	// A mirror that waits for an answer is late until the test of its daemon gives one, after the faults.
-	unwell := slices.ContainsFunc(st.Reasons, func(r *adminpb.HealthReason) bool { return r.Severity != health.Note && r.Code != "MIRROR_LATE" })
+	unwell := st.Health != "ok"
+	if c.expected != "" {
+		unwell = slices.ContainsFunc(st.Reasons, func(r *adminpb.HealthReason) bool { return r.Severity != health.Note && r.Code != c.expected })
+	}
 	if unwell || voters != len(c.masters) || up != len(c.servers()) || st.Orphans > 0 && !c.gates {
 		var why []string
 		for _, r := range st.Reasons {

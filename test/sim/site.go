@@ -31,6 +31,7 @@ func NewSite(t *testing.T, seed uint64) *Site {
 	b.rng, b.logger = b.fork(30), newLogger(&b.log)
 	b.model, b.witness, b.supervisor = newModel(b.run), &witness{run: b.run}, b.newSupervisor()
 	b.cluster = b.newCluster(3, 3, 10*time.Second)
+	b.cluster.expected = "MIRROR_LATE" // a mirror may wait for an answer, which the test of its daemon gives only after the faults
 	t.Cleanup(func() {
 		if !t.Failed() && !b.failed() {
 			b.cluster.until("equal rows on all masters", healTimeout, lookInterval, b.cluster.rows)
