@@ -1,16 +1,65 @@
 package garbage
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 	"testing"
 	"time"
 )
 
+// limitTest is Limit until the test ends.
+func limitTest(t *testing.T, bytes int64) {
+	var mu sync.Mutex
+	runs := true
+	afterEachCollection(func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		if runs {
+			tune(bytes, true, true)
+		}
+		return runs
+	})
+	t.Cleanup(func() {
+		mu.Lock()
+		defer mu.Unlock()
+		runs = false
+		debug.SetGCPercent(100)
+		debug.SetMemoryLimit(math.MaxInt64)
+	})
+}
+
+// collectUntil reports whether a condition holds after some collection.
+func collectUntil(holds func() bool) bool {
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if runtime.GC(); holds() {
+			return true
+		}
+	}
+	return false
+}
+
+func TestLimitYieldsWhileMoreIsInUse(t *testing.T) {
+	const limit = 128 << 20
+	limitTest(t, limit)
+	inodes := make([]*[256]byte, limit/256)
+	for i := range inodes {
+		inodes[i] = new([256]byte)
+	}
+	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
+	if !collectUntil(func() bool { metrics.Read(s); return s[1].Value.Uint64() >= s[0].Value.Uint64()+garbageMin/4 }) {
+		t.Errorf("with %d MiB in use a collection starts at %d MiB", s[0].Value.Uint64()>>20, s[1].Value.Uint64()>>20)
+	}
+	runtime.KeepAlive(inodes)
+	if !collectUntil(func() bool { return debug.SetMemoryLimit(-1) == limit }) {
+		t.Errorf("the limit stays at %d MiB after all was freed", debug.SetMemoryLimit(-1)>>20)
+	}
+}
+
 func TestBuffersLeaveNoMoreRoomForGarbage(t *testing.T) {
-	defer debug.SetGCPercent(100)
-	paceCollector(100)
+	limitTest(t, math.MaxInt64)
 	buffers := make([][]byte, 256)
 	for i := range buffers {
 		buffers[i] = make([]byte, 1<<20)
