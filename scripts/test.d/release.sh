@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
-long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts,faults,hour})
+long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts-1,mounts-2,faults,hour})
 release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test s3-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
@@ -66,7 +66,12 @@ part_long_no_heuristics() {
   phase "no heuristics: table of calls" on_mounts -run "$table_of_calls"
 }
 
-part_long_mounts() { phase "large sizes" on_mounts -skip "$names|$random|$faults" -full; }
+# All tests with their large sizes take longer than one part may.
+first_half='^Test[A-L]'
+
+part_long_mounts_1() { phase "large sizes, first half" on_mounts -run "$first_half" -skip "$names|$random|$faults" -full; }
+
+part_long_mounts_2() { phase "large sizes, second half" on_mounts -skip "$first_half|$names|$random|$faults" -full; }
 
 part_long_faults() { phase "faults with large sizes" on_mounts -run "$faults" -full; }
 
