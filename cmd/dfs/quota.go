@@ -208,7 +208,7 @@ func (g *global) setQuota(cmd *cobra.Command, req *adminpb.SetQuotaRequest, args
 		if err != nil {
 			return err
 		}
-		if time.Since(reported) > areaReport {
+		if !reply.Ready && time.Since(reported) > areaReport {
 			reported = time.Now()
 			fmt.Fprintln(cmd.ErrOrStderr(), "counting the files that exist; programs can use them meanwhile")
 		}

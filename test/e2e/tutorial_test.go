@@ -51,7 +51,7 @@ func TestTutorialPrintsWhatItSays(t *testing.T) {
 			t.Errorf("%s was still mounted", name)
 		}
 	}
-	out = regexp.MustCompile(`dfs-mount: waiting for the masters.*\n`).ReplaceAll(out, nil) // on a busy machine
+	out = regexp.MustCompile(`(dfs-mount: waiting for the masters|counting the files that exist).*\n`).ReplaceAll(out, nil) // on a busy machine
 	printed := strings.Split(string(out), mark+"\n")
 	if err != nil || len(printed) != len(commands) {
 		t.Fatalf("%v after %d of %d commands:\n%s", err, len(printed), len(commands), out)
