@@ -7,6 +7,8 @@ release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test s3-test package-
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
 faults='TestPartitions|TestKillsOfEveryDaemonInTurn|TestDamagedFilesAreRepaired|TestPowerCuts|TestUsersReadWhatTheModelAllows'
 
+first_half='^Test[A-L]' # of the tests of a package
+
 on_mounts() { tests . -parallel 4 ./test/e2e "$@"; }
 
 part_long_packages() {
@@ -31,7 +33,12 @@ part_long_clusters() {
   phase "short sessions" tests . -run HourOfShortSessions ./test/cluster -short.sessions 10000
 }
 
-part_long_race() { phase "race: clusters" race . ./test/cluster -virtual.only -history.seeds 1 -append.seeds 1; }
+# With the race detector a process in virtual time uses one core (internal/virtualtime), so two share the tests.
+part_long_race() {
+  local flags=(./test/cluster -virtual.only -history.seeds 1 -append.seeds 1)
+  phase "race: clusters, first half" race . -run "$first_half" "${flags[@]}" &
+  phase "race: clusters, second half" race . -skip "$first_half" "${flags[@]}"
+}
 
 part_long_sim() {
   phase "200 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 200 &
@@ -67,11 +74,11 @@ part_long_no_heuristics() {
 }
 
 # All tests with their large sizes take longer than one part may.
-first_half='^Test[A-L]'
+in_other_parts="$names|$random|$faults"
 
-part_long_mounts_1() { phase "large sizes, first half" on_mounts -run "$first_half" -skip "$names|$random|$faults" -full; }
+part_long_mounts_1() { phase "large sizes, first half" on_mounts -run "$first_half" -skip "$in_other_parts" -full; }
 
-part_long_mounts_2() { phase "large sizes, second half" on_mounts -skip "$first_half|$names|$random|$faults" -full; }
+part_long_mounts_2() { phase "large sizes, second half" on_mounts -skip "$first_half|$in_other_parts" -full; }
 
 part_long_faults() { phase "faults with large sizes" on_mounts -run "$faults" -full; }
 
