@@ -73,9 +73,9 @@ part_long_no_heuristics() {
   phase "no heuristics: table of calls" on_mounts -run "$table_of_calls"
 }
 
-# All tests with their large sizes take longer than one part may.
 in_other_parts="$names|$random|$faults"
 
+# All tests with their large sizes take longer than one part may.
 part_long_mounts_1() { phase "large sizes, first half" on_mounts -run "$first_half" -skip "$in_other_parts" -full; }
 
 part_long_mounts_2() { phase "large sizes, second half" on_mounts -skip "$first_half|$in_other_parts" -full; }
