@@ -178,6 +178,7 @@ step_released() {
   writes a
   provisions after-rollback node-2
   read_files node-3
-  ours exec dfs-master-0 -- dfs check >/dev/null
+  # One address: if the leader answers at two, the dfs of 0.3.0 may begin its check again, and the first one refuses the second.
+  ours exec dfs-master-0 -- dfs --masters "$(address_of node-1)" check >/dev/null
   clear_away
 }
