@@ -139,13 +139,9 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 	case v.rights != RightsOf(a) && v.rights != Rights{}:
 		v.trust, v.proof = Changed, proof{}
 	}
-	if overtaken := a.Size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
-		v.least, v.resized = min(v.least, a.Size), v.resized || !r.Certain && (a.Size != v.least || a.Size != v.ceiling())
-		if a.Size < v.ceiling() && !r.Certain {
-			v.cut = Cut{max(v.cut.From, v.ceiling()), a.Size}
-		}
+	if !a.IsDir() { // a folder's old size shows no wrong bytes, and each unlink lowers it
+		v.noteSize(a.Size, r)
 	}
-	v.tellSize(a.Size, r.Certain)
 	if v.rights = RightsOf(a); v.doubted() && !r.Began.IsZero() {
 		t.answer(&v, r)
 	}
@@ -158,6 +154,17 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 	}
 	s.of[a.Ino] = v
 	return keep
+}
+
+// noteSize notes what the size in a reply may do to the kernel's.
+func (v *view) noteSize(size uint64, r Request) {
+	if overtaken := size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
+		v.least, v.resized = min(v.least, size), v.resized || !r.Certain && (size != v.least || size != v.ceiling())
+		if size < v.ceiling() && !r.Certain {
+			v.cut = Cut{max(v.cut.From, v.ceiling()), size}
+		}
+	}
+	v.tellSize(size, r.Certain)
 }
 
 // Mounted notes the root of a new mount, for which the kernel has no rights yet.

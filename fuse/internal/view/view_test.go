@@ -1,6 +1,7 @@
 package view
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -197,6 +198,22 @@ func TestShortReadDoesNotEndTheGuardOfWrites(t *testing.T) {
 		table.Write(ino, 1, func() uint64 { return a.Size })
 		if ask(table, a, 2); table.BeginWriteCall(ino, 1) {
 			t.Error("writes still wait, though the kernel has taken the size")
+		}
+	})
+}
+
+// A folder's size is its number of names. A doubt about it would cost each unlink one more request.
+func TestOnlyAFileIsInDoubtWhenItShrinks(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		for mode, kept := range map[uint32]bool{syscall.S_IFDIR: true, syscall.S_IFREG: false} {
+			table, a := &Table{}, &dfs.Attr{Ino: ino, Mode: mode | 0o755, Size: 3}
+			table.Tell(a, Request{Certain: true}, leased)
+			if a.Size--; ask(table, a, 1) != kept {
+				t.Errorf("mode %o: the kernel keeps the reply with the smaller size: %v", mode, !kept)
+			}
+			if a.Size, a.Mode = 1, mode|0o700; ask(table, a, 1) {
+				t.Errorf("mode %o: the kernel keeps the first reply with new rights", mode)
+			}
 		}
 	})
 }
