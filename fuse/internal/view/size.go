@@ -23,6 +23,17 @@ type sizes struct {
 // ceiling is the largest size that the kernel can have.
 func (s *sizes) ceiling() uint64 { return max(s.most, s.beforeRead) }
 
+// noteSize notes what the size in a reply may do to the kernel's.
+func (v *view) noteSize(size uint64, r Request) {
+	if overtaken := size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
+		v.least, v.resized = min(v.least, size), v.resized || !r.Certain && (size != v.least || size != v.ceiling())
+		if size < v.ceiling() && !r.Certain {
+			v.cut = Cut{max(v.cut.From, v.ceiling()), size}
+		}
+	}
+	v.tellSize(size, r.Certain)
+}
+
 // tellSize notes the size in a reply.
 func (v *view) tellSize(size uint64, certain bool) {
 	if size > v.most && v.busy == 0 || certain {

@@ -156,17 +156,6 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 	return keep
 }
 
-// noteSize notes what the size in a reply may do to the kernel's.
-func (v *view) noteSize(size uint64, r Request) {
-	if overtaken := size < v.told && !r.Began.IsZero() && clock(r.Began) < v.wrote; !overtaken { // else the kernel discards it
-		v.least, v.resized = min(v.least, size), v.resized || !r.Certain && (size != v.least || size != v.ceiling())
-		if size < v.ceiling() && !r.Certain {
-			v.cut = Cut{max(v.cut.From, v.ceiling()), size}
-		}
-	}
-	v.tellSize(size, r.Certain)
-}
-
 // Mounted notes the root of a new mount, for which the kernel has no rights yet.
 func (t *Table) Mounted(root dfs.Ino) {
 	t.Tell(&dfs.Attr{Ino: root}, Request{Certain: true}, func(*dfs.Attr) time.Duration { return 0 })
