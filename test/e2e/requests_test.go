@@ -39,6 +39,29 @@ func TestStatxWithTheTimeOfBirthIsCached(t *testing.T) {
 	}
 }
 
+// An unlink makes the kernel ask for the attributes of the folder. It asks twice if it may not keep the reply.
+func TestUnlinkAsksForItsFolderOnce(t *testing.T) {
+	t.Parallel()
+	const files = 200
+	m := shared.get(t).mount(t)
+	dir := filepath.Join(m.dir, t.Name())
+	mkdir(t, dir)
+	// On a busy machine attributes also expire, so one good round suffices.
+	must(t, eventually(time.Minute, "one request for attributes with each unlink", func() error {
+		for i := range files {
+			must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o644))
+		}
+		before := m.requests(t, "getattr")
+		for i := range files {
+			must(t, unix.Unlink(filepath.Join(dir, fmt.Sprint(i))))
+		}
+		if n := m.requests(t, "getattr") - before; n > files*5/4 {
+			return fmt.Errorf("%d requests for %d files", n, files)
+		}
+		return nil
+	}))
+}
+
 // The chunk servers are paused, so a write-back would not return.
 func TestStatfsWritesNothingBack(t *testing.T) {
 	t.Parallel()
