@@ -364,7 +364,11 @@ func TestGitFromTwoMountsInTurn(t *testing.T) {
 // A mount is stopped with unwritten changes until another mount has changed the same files. When it continues,
 // it shows nothing old, and does not overwrite the other's bytes. fsync reports the loss once.
 func TestStoppedMountShowsNothingOldAndWritesNothingLate(t *testing.T) {
-	t.Parallel() // it mostly waits
+	// A child of this process inherits all open files, and closes them at its exec. It hangs at the one on the stopped mount,
+	// and so keeps the mounts of other tests in use. They wait 20 s for their end, which is enough for a short stop only.
+	if !*full {
+		t.Parallel() // it mostly waits
+	}
 	c := newCluster(t, options{masters: 1})
 	stopped, other := c.mount(t), c.mount(t)
 	dir := func(m *mount) string { return filepath.Join(m.dir, "stopped-mount") }
