@@ -46,6 +46,8 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Meta/ChangeSnapshots": {Mount, Admin},
 	"/dfs.meta.v1.Meta/ReportActivity":  {Mount, Admin},
 
+	"/dfs.meta.v1.Feed/ReadFeed": {Mount, S3, Admin},
+
 	"/dfs.meta.v1.Objects/FindObject":      {S3, Admin},
 	"/dfs.meta.v1.Objects/HoldObject":      {S3, Admin},
 	"/dfs.meta.v1.Objects/ListKeys":        {S3, Admin},

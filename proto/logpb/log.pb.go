@@ -324,6 +324,7 @@ type Command struct {
 	//	*Command_CopyRange
 	//	*Command_Replay
 	//	*Command_Access
+	//	*Command_Closed
 	//	*Command_SetPresent
 	//	*Command_SetLevel
 	//	*Command_SetConfig
@@ -673,6 +674,15 @@ func (x *Command) GetAccess() *Access {
 	if x != nil {
 		if x, ok := x.Op.(*Command_Access); ok {
 			return x.Access
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetClosed() *Closed {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Closed); ok {
+			return x.Closed
 		}
 	}
 	return nil
@@ -1187,6 +1197,10 @@ type Command_Access struct {
 	Access *Access `protobuf:"bytes,34,opt,name=access,proto3,oneof"`
 }
 
+type Command_Closed struct {
+	Closed *Closed `protobuf:"bytes,140,opt,name=closed,proto3,oneof"` // level 14
+}
+
 type Command_SetPresent struct {
 	SetPresent *SetPresent `protobuf:"bytes,35,opt,name=set_present,json=setPresent,proto3,oneof"`
 }
@@ -1416,6 +1430,8 @@ func (*Command_CopyRange) isCommand_Op() {}
 func (*Command_Replay) isCommand_Op() {}
 
 func (*Command_Access) isCommand_Op() {}
+
+func (*Command_Closed) isCommand_Op() {}
 
 func (*Command_SetPresent) isCommand_Op() {}
 
@@ -2335,6 +2351,50 @@ func (x *FileCommit) GetWas() []*Extent {
 	return nil
 }
 
+type Closed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Files         []*Closed_File         `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Closed) Reset() {
+	*x = Closed{}
+	mi := &file_log_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Closed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Closed) ProtoMessage() {}
+
+func (x *Closed) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Closed.ProtoReflect.Descriptor instead.
+func (*Closed) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Closed) GetFiles() []*Closed_File {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
 type ChunkCommit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -2347,7 +2407,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_log_proto_msgTypes[16]
+	mi := &file_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2419,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[16]
+	mi := &file_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2432,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{16}
+	return file_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -2420,7 +2480,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_log_proto_msgTypes[17]
+	mi := &file_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2492,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[17]
+	mi := &file_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2505,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{17}
+	return file_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -2523,7 +2583,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_log_proto_msgTypes[18]
+	mi := &file_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2595,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[18]
+	mi := &file_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2608,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{18}
+	return file_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -2589,7 +2649,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_log_proto_msgTypes[19]
+	mi := &file_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2661,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[19]
+	mi := &file_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2674,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{19}
+	return file_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -2643,7 +2703,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2715,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[20]
+	mi := &file_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2728,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{20}
+	return file_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -2712,7 +2772,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +2784,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[21]
+	mi := &file_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +2797,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{21}
+	return file_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -2786,7 +2846,7 @@ type SetPresent struct {
 
 func (x *SetPresent) Reset() {
 	*x = SetPresent{}
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2858,7 @@ func (x *SetPresent) String() string {
 func (*SetPresent) ProtoMessage() {}
 
 func (x *SetPresent) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[22]
+	mi := &file_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2871,7 @@ func (x *SetPresent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPresent.ProtoReflect.Descriptor instead.
 func (*SetPresent) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{22}
+	return file_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetPresent) GetServer() uint64 {
@@ -2845,7 +2905,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +2917,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[23]
+	mi := &file_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +2930,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{23}
+	return file_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -2898,7 +2958,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +2970,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[24]
+	mi := &file_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +2983,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{24}
+	return file_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -2957,7 +3017,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3029,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[25]
+	mi := &file_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3042,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{25}
+	return file_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -3013,7 +3073,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3025,7 +3085,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[26]
+	mi := &file_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3038,7 +3098,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{26}
+	return file_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OpenSession) GetNonce() uint64 {
@@ -3092,7 +3152,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3164,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[27]
+	mi := &file_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3177,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{27}
+	return file_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -3137,7 +3197,7 @@ type Reap struct {
 
 func (x *Reap) Reset() {
 	*x = Reap{}
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3209,7 @@ func (x *Reap) String() string {
 func (*Reap) ProtoMessage() {}
 
 func (x *Reap) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[28]
+	mi := &file_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3222,7 @@ func (x *Reap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reap.ProtoReflect.Descriptor instead.
 func (*Reap) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{28}
+	return file_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reap) GetInodes() []uint64 {
@@ -3188,7 +3248,7 @@ type DropChunks struct {
 
 func (x *DropChunks) Reset() {
 	*x = DropChunks{}
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3260,7 @@ func (x *DropChunks) String() string {
 func (*DropChunks) ProtoMessage() {}
 
 func (x *DropChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[29]
+	mi := &file_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3273,7 @@ func (x *DropChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropChunks.ProtoReflect.Descriptor instead.
 func (*DropChunks) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{29}
+	return file_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropChunks) GetChunks() []uint64 {
@@ -3233,7 +3293,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3305,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[30]
+	mi := &file_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3318,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{30}
+	return file_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Bootstrap) GetCluster() uint64 {
@@ -3295,7 +3355,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3367,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[31]
+	mi := &file_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3380,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{31}
+	return file_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Server) GetId() uint64 {
@@ -3418,7 +3478,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3490,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[32]
+	mi := &file_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3503,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{32}
+	return file_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -3478,7 +3538,7 @@ type PutMap struct {
 
 func (x *PutMap) Reset() {
 	*x = PutMap{}
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3550,7 @@ func (x *PutMap) String() string {
 func (*PutMap) ProtoMessage() {}
 
 func (x *PutMap) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[33]
+	mi := &file_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3563,7 @@ func (x *PutMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMap.ProtoReflect.Descriptor instead.
 func (*PutMap) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{33}
+	return file_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PutMap) GetEpoch() uint64 {
@@ -3537,7 +3597,7 @@ type SplitGroups struct {
 
 func (x *SplitGroups) Reset() {
 	*x = SplitGroups{}
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +3609,7 @@ func (x *SplitGroups) String() string {
 func (*SplitGroups) ProtoMessage() {}
 
 func (x *SplitGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +3622,7 @@ func (x *SplitGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroups.ProtoReflect.Descriptor instead.
 func (*SplitGroups) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{34}
+	return file_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SplitGroups) GetBuckets() uint32 {
@@ -3590,7 +3650,7 @@ type PutMaster struct {
 
 func (x *PutMaster) Reset() {
 	*x = PutMaster{}
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3662,7 @@ func (x *PutMaster) String() string {
 func (*PutMaster) ProtoMessage() {}
 
 func (x *PutMaster) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3675,7 @@ func (x *PutMaster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMaster.ProtoReflect.Descriptor instead.
 func (*PutMaster) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{35}
+	return file_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutMaster) GetId() uint64 {
@@ -3648,7 +3708,7 @@ type RemoveMaster struct {
 
 func (x *RemoveMaster) Reset() {
 	*x = RemoveMaster{}
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +3720,7 @@ func (x *RemoveMaster) String() string {
 func (*RemoveMaster) ProtoMessage() {}
 
 func (x *RemoveMaster) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +3733,7 @@ func (x *RemoveMaster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMaster.ProtoReflect.Descriptor instead.
 func (*RemoveMaster) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{36}
+	return file_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RemoveMaster) GetId() uint64 {
@@ -3693,7 +3753,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3765,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3778,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{37}
+	return file_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetConfig) GetName() string {
@@ -3745,7 +3805,7 @@ type SetLevel struct {
 
 func (x *SetLevel) Reset() {
 	*x = SetLevel{}
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3757,7 +3817,7 @@ func (x *SetLevel) String() string {
 func (*SetLevel) ProtoMessage() {}
 
 func (x *SetLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3770,7 +3830,7 @@ func (x *SetLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLevel.ProtoReflect.Descriptor instead.
 func (*SetLevel) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{38}
+	return file_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLevel) GetLevel() uint32 {
@@ -3797,7 +3857,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +3869,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +3882,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetPhase) GetSession() uint64 {
@@ -3849,7 +3909,7 @@ type VoidLeases struct {
 
 func (x *VoidLeases) Reset() {
 	*x = VoidLeases{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +3921,7 @@ func (x *VoidLeases) String() string {
 func (*VoidLeases) ProtoMessage() {}
 
 func (x *VoidLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +3934,7 @@ func (x *VoidLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoidLeases.ProtoReflect.Descriptor instead.
 func (*VoidLeases) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *VoidLeases) GetTerm() uint64 {
@@ -3900,7 +3960,7 @@ type PutEntries struct {
 
 func (x *PutEntries) Reset() {
 	*x = PutEntries{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +3972,7 @@ func (x *PutEntries) String() string {
 func (*PutEntries) ProtoMessage() {}
 
 func (x *PutEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +3985,7 @@ func (x *PutEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEntries.ProtoReflect.Descriptor instead.
 func (*PutEntries) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutEntries) GetEntries() []*Entry {
@@ -3946,7 +4006,7 @@ type PutArea struct {
 
 func (x *PutArea) Reset() {
 	*x = PutArea{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4018,7 @@ func (x *PutArea) String() string {
 func (*PutArea) ProtoMessage() {}
 
 func (x *PutArea) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4031,7 @@ func (x *PutArea) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutArea.ProtoReflect.Descriptor instead.
 func (*PutArea) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PutArea) GetIno() uint64 {
@@ -4006,7 +4066,7 @@ type EndArea struct {
 
 func (x *EndArea) Reset() {
 	*x = EndArea{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4018,7 +4078,7 @@ func (x *EndArea) String() string {
 func (*EndArea) ProtoMessage() {}
 
 func (x *EndArea) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4031,7 +4091,7 @@ func (x *EndArea) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndArea.ProtoReflect.Descriptor instead.
 func (*EndArea) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EndArea) GetIno() uint64 {
@@ -4066,7 +4126,7 @@ type Entrance struct {
 
 func (x *Entrance) Reset() {
 	*x = Entrance{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4078,7 +4138,7 @@ func (x *Entrance) String() string {
 func (*Entrance) ProtoMessage() {}
 
 func (x *Entrance) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4091,7 +4151,7 @@ func (x *Entrance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entrance.ProtoReflect.Descriptor instead.
 func (*Entrance) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Entrance) GetFolder() uint64 {
@@ -4127,7 +4187,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4139,7 +4199,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4152,7 +4212,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Entry) GetTable() uint32 {
@@ -4210,7 +4270,7 @@ type PutJob struct {
 
 func (x *PutJob) Reset() {
 	*x = PutJob{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4282,7 @@ func (x *PutJob) String() string {
 func (*PutJob) ProtoMessage() {}
 
 func (x *PutJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4295,7 @@ func (x *PutJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJob.ProtoReflect.Descriptor instead.
 func (*PutJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutJob) GetId() uint64 {
@@ -4381,7 +4441,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4453,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4466,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -4439,7 +4499,7 @@ type StartTreeJob struct {
 
 func (x *StartTreeJob) Reset() {
 	*x = StartTreeJob{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4451,7 +4511,7 @@ func (x *StartTreeJob) String() string {
 func (*StartTreeJob) ProtoMessage() {}
 
 func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4464,7 +4524,7 @@ func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTreeJob.ProtoReflect.Descriptor instead.
 func (*StartTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StartTreeJob) GetKind() uint32 {
@@ -4529,7 +4589,7 @@ type BeginClone struct {
 
 func (x *BeginClone) Reset() {
 	*x = BeginClone{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4601,7 @@ func (x *BeginClone) String() string {
 func (*BeginClone) ProtoMessage() {}
 
 func (x *BeginClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4614,7 @@ func (x *BeginClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginClone.ProtoReflect.Descriptor instead.
 func (*BeginClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BeginClone) GetJob() uint64 {
@@ -4601,7 +4661,7 @@ type ContinueClone struct {
 
 func (x *ContinueClone) Reset() {
 	*x = ContinueClone{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4613,7 +4673,7 @@ func (x *ContinueClone) String() string {
 func (*ContinueClone) ProtoMessage() {}
 
 func (x *ContinueClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4626,7 +4686,7 @@ func (x *ContinueClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueClone.ProtoReflect.Descriptor instead.
 func (*ContinueClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ContinueClone) GetJob() uint64 {
@@ -4645,7 +4705,7 @@ type AddBacklinks struct {
 
 func (x *AddBacklinks) Reset() {
 	*x = AddBacklinks{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +4717,7 @@ func (x *AddBacklinks) String() string {
 func (*AddBacklinks) ProtoMessage() {}
 
 func (x *AddBacklinks) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +4730,7 @@ func (x *AddBacklinks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBacklinks.ProtoReflect.Descriptor instead.
 func (*AddBacklinks) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AddBacklinks) GetEntries() []*Entrance {
@@ -4690,7 +4750,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4762,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4775,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Prune) GetJob() uint64 {
@@ -4743,7 +4803,7 @@ type StopTreeJob struct {
 
 func (x *StopTreeJob) Reset() {
 	*x = StopTreeJob{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4755,7 +4815,7 @@ func (x *StopTreeJob) String() string {
 func (*StopTreeJob) ProtoMessage() {}
 
 func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4768,7 +4828,7 @@ func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
 func (*StopTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StopTreeJob) GetJob() uint64 {
@@ -4806,7 +4866,7 @@ type EndTreeJob struct {
 
 func (x *EndTreeJob) Reset() {
 	*x = EndTreeJob{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4818,7 +4878,7 @@ func (x *EndTreeJob) String() string {
 func (*EndTreeJob) ProtoMessage() {}
 
 func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4831,7 +4891,7 @@ func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
 func (*EndTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *EndTreeJob) GetJob() uint64 {
@@ -4891,7 +4951,7 @@ type PutSnapshot struct {
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4903,7 +4963,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4916,7 +4976,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -4976,7 +5036,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5048,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5061,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -5063,7 +5123,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5135,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5148,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -5114,7 +5174,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5126,7 +5186,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5139,7 +5199,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -5157,7 +5217,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5229,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5242,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 type PutHistoryLimit struct {
@@ -5195,7 +5255,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5267,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5280,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -5247,7 +5307,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5319,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5332,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -5300,7 +5360,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5372,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5385,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -5358,7 +5418,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5430,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5443,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -5406,7 +5466,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5418,7 +5478,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5431,7 +5491,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -5481,7 +5541,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5493,7 +5553,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5506,7 +5566,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -5548,7 +5608,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5620,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5633,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -5606,7 +5666,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5678,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5691,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -5651,7 +5711,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5663,7 +5723,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5676,7 +5736,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5707,7 +5767,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5719,7 +5779,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5732,7 +5792,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -5786,7 +5846,7 @@ type ReleaseTrashed struct {
 
 func (x *ReleaseTrashed) Reset() {
 	*x = ReleaseTrashed{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5798,7 +5858,7 @@ func (x *ReleaseTrashed) String() string {
 func (*ReleaseTrashed) ProtoMessage() {}
 
 func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5811,7 +5871,7 @@ func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
 func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReleaseTrashed) GetInodes() []uint64 {
@@ -5833,7 +5893,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5845,7 +5905,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5858,7 +5918,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5898,7 +5958,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +5970,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +5983,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5945,7 +6005,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6017,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6030,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Spot) GetFolder() uint64 {
@@ -6017,7 +6077,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6089,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6102,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Condition) GetMatch() []byte {
@@ -6114,7 +6174,7 @@ type Draft struct {
 
 func (x *Draft) Reset() {
 	*x = Draft{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6186,7 @@ func (x *Draft) String() string {
 func (*Draft) ProtoMessage() {}
 
 func (x *Draft) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6199,7 @@ func (x *Draft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draft.ProtoReflect.Descriptor instead.
 func (*Draft) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Draft) GetFolder() uint64 {
@@ -6187,7 +6247,7 @@ type Fill struct {
 
 func (x *Fill) Reset() {
 	*x = Fill{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6259,7 @@ func (x *Fill) String() string {
 func (*Fill) ProtoMessage() {}
 
 func (x *Fill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6272,7 @@ func (x *Fill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fill.ProtoReflect.Descriptor instead.
 func (*Fill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Fill) GetIno() uint64 {
@@ -6239,7 +6299,7 @@ type Splice struct {
 
 func (x *Splice) Reset() {
 	*x = Splice{}
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6311,7 @@ func (x *Splice) String() string {
 func (*Splice) ProtoMessage() {}
 
 func (x *Splice) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6324,7 @@ func (x *Splice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Splice.ProtoReflect.Descriptor instead.
 func (*Splice) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Splice) GetRange() *CopyRange {
@@ -6304,7 +6364,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +6376,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +6389,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78}
+	return file_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Publish) GetSpot() *Spot {
@@ -6452,7 +6512,7 @@ type Unpublish struct {
 
 func (x *Unpublish) Reset() {
 	*x = Unpublish{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6464,7 +6524,7 @@ func (x *Unpublish) String() string {
 func (*Unpublish) ProtoMessage() {}
 
 func (x *Unpublish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6477,7 +6537,7 @@ func (x *Unpublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpublish.ProtoReflect.Descriptor instead.
 func (*Unpublish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{79}
+	return file_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Unpublish) GetSpot() *Spot {
@@ -6541,7 +6601,7 @@ type ObjectLock struct {
 
 func (x *ObjectLock) Reset() {
 	*x = ObjectLock{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6613,7 @@ func (x *ObjectLock) String() string {
 func (*ObjectLock) ProtoMessage() {}
 
 func (x *ObjectLock) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6626,7 @@ func (x *ObjectLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectLock.ProtoReflect.Descriptor instead.
 func (*ObjectLock) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ObjectLock) GetMode() uint32 {
@@ -6608,7 +6668,7 @@ type Pick struct {
 
 func (x *Pick) Reset() {
 	*x = Pick{}
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6680,7 @@ func (x *Pick) String() string {
 func (*Pick) ProtoMessage() {}
 
 func (x *Pick) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6693,7 @@ func (x *Pick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pick.ProtoReflect.Descriptor instead.
 func (*Pick) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{81}
+	return file_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Pick) GetVersion() uint64 {
@@ -6670,7 +6730,7 @@ type Amend struct {
 
 func (x *Amend) Reset() {
 	*x = Amend{}
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6682,7 +6742,7 @@ func (x *Amend) String() string {
 func (*Amend) ProtoMessage() {}
 
 func (x *Amend) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6695,7 +6755,7 @@ func (x *Amend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Amend.ProtoReflect.Descriptor instead.
 func (*Amend) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{82}
+	return file_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Amend) GetSpot() *Spot {
@@ -6749,7 +6809,7 @@ type PutVersioning struct {
 
 func (x *PutVersioning) Reset() {
 	*x = PutVersioning{}
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6761,7 +6821,7 @@ func (x *PutVersioning) String() string {
 func (*PutVersioning) ProtoMessage() {}
 
 func (x *PutVersioning) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6774,7 +6834,7 @@ func (x *PutVersioning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutVersioning.ProtoReflect.Descriptor instead.
 func (*PutVersioning) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{83}
+	return file_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PutVersioning) GetBucket() uint64 {
@@ -6842,7 +6902,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +6914,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[84]
+	mi := &file_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +6927,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{84}
+	return file_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Order) GetFolder() uint64 {
@@ -6889,7 +6949,7 @@ type MakeVolume struct {
 
 func (x *MakeVolume) Reset() {
 	*x = MakeVolume{}
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +6961,7 @@ func (x *MakeVolume) String() string {
 func (*MakeVolume) ProtoMessage() {}
 
 func (x *MakeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[85]
+	mi := &file_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +6974,7 @@ func (x *MakeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeVolume.ProtoReflect.Descriptor instead.
 func (*MakeVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{85}
+	return file_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *MakeVolume) GetVolume() []byte {
@@ -6951,7 +7011,7 @@ type RemoveVolume struct {
 
 func (x *RemoveVolume) Reset() {
 	*x = RemoveVolume{}
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6963,7 +7023,7 @@ func (x *RemoveVolume) String() string {
 func (*RemoveVolume) ProtoMessage() {}
 
 func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[86]
+	mi := &file_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6976,7 +7036,7 @@ func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolume.ProtoReflect.Descriptor instead.
 func (*RemoveVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{86}
+	return file_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RemoveVolume) GetKey() uint64 {
@@ -7023,7 +7083,7 @@ type ForgetVolume struct {
 
 func (x *ForgetVolume) Reset() {
 	*x = ForgetVolume{}
-	mi := &file_log_proto_msgTypes[87]
+	mi := &file_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7035,7 +7095,7 @@ func (x *ForgetVolume) String() string {
 func (*ForgetVolume) ProtoMessage() {}
 
 func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[87]
+	mi := &file_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7048,7 +7108,7 @@ func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetVolume.ProtoReflect.Descriptor instead.
 func (*ForgetVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{87}
+	return file_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ForgetVolume) GetTop() uint64 {
@@ -7072,7 +7132,7 @@ type Premise struct {
 
 func (x *Premise) Reset() {
 	*x = Premise{}
-	mi := &file_log_proto_msgTypes[88]
+	mi := &file_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7084,7 +7144,7 @@ func (x *Premise) String() string {
 func (*Premise) ProtoMessage() {}
 
 func (x *Premise) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[88]
+	mi := &file_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7097,7 +7157,7 @@ func (x *Premise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Premise.ProtoReflect.Descriptor instead.
 func (*Premise) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{88}
+	return file_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Premise) GetIno() uint64 {
@@ -7135,6 +7195,58 @@ func (x *Premise) GetOwners() []uint32 {
 	return nil
 }
 
+type Closed_File struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Uid           uint32                 `protobuf:"varint,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Closed_File) Reset() {
+	*x = Closed_File{}
+	mi := &file_log_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Closed_File) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Closed_File) ProtoMessage() {}
+
+func (x *Closed_File) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Closed_File.ProtoReflect.Descriptor instead.
+func (*Closed_File) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{16, 0}
+}
+
+func (x *Closed_File) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Closed_File) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
 type Repoint_Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Body          uint64                 `protobuf:"varint,1,opt,name=body,proto3" json:"body,omitempty"`
@@ -7147,7 +7259,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[89]
+	mi := &file_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7271,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[89]
+	mi := &file_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7284,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62, 0}
+	return file_log_proto_rawDescGZIP(), []int{63, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -7213,7 +7325,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[90]
+	mi := &file_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7225,7 +7337,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[90]
+	mi := &file_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7238,7 +7350,7 @@ func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish_Xattr.ProtoReflect.Descriptor instead.
 func (*Publish_Xattr) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78, 0}
+	return file_log_proto_rawDescGZIP(), []int{79, 0}
 }
 
 func (x *Publish_Xattr) GetName() []byte {
@@ -7270,7 +7382,7 @@ type Publish_OldRights struct {
 
 func (x *Publish_OldRights) Reset() {
 	*x = Publish_OldRights{}
-	mi := &file_log_proto_msgTypes[91]
+	mi := &file_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7282,7 +7394,7 @@ func (x *Publish_OldRights) String() string {
 func (*Publish_OldRights) ProtoMessage() {}
 
 func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[91]
+	mi := &file_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7295,7 +7407,7 @@ func (x *Publish_OldRights) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish_OldRights.ProtoReflect.Descriptor instead.
 func (*Publish_OldRights) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78, 1}
+	return file_log_proto_rawDescGZIP(), []int{79, 1}
 }
 
 func (x *Publish_OldRights) GetMode() uint32 {
@@ -7372,7 +7484,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xc4\x1f\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xf3\x1f\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -7409,7 +7521,8 @@ const file_log_proto_rawDesc = "" +
 	"\n" +
 	"copy_range\x18  \x01(\v2\x15.dfs.log.v1.CopyRangeH\x00R\tcopyRange\x12,\n" +
 	"\x06replay\x18! \x01(\v2\x12.dfs.log.v1.ReplayH\x00R\x06replay\x12,\n" +
-	"\x06access\x18\" \x01(\v2\x12.dfs.log.v1.AccessH\x00R\x06access\x129\n" +
+	"\x06access\x18\" \x01(\v2\x12.dfs.log.v1.AccessH\x00R\x06access\x12-\n" +
+	"\x06closed\x18\x8c\x01 \x01(\v2\x12.dfs.log.v1.ClosedH\x00R\x06closed\x129\n" +
 	"\vset_present\x18# \x01(\v2\x16.dfs.log.v1.SetPresentH\x00R\n" +
 	"setPresent\x123\n" +
 	"\tset_level\x18( \x01(\v2\x14.dfs.log.v1.SetLevelH\x00R\bsetLevel\x126\n" +
@@ -7537,7 +7650,12 @@ const file_log_proto_rawDesc = "" +
 	"\x04prev\x18\b \x01(\x04R\x04prev\x12\x12\n" +
 	"\x04move\x18\t \x01(\bR\x04move\x12$\n" +
 	"\x03was\x18\n" +
-	" \x03(\v2\x12.dfs.log.v1.ExtentR\x03was\"s\n" +
+	" \x03(\v2\x12.dfs.log.v1.ExtentR\x03was\"c\n" +
+	"\x06Closed\x12-\n" +
+	"\x05files\x18\x01 \x03(\v2\x17.dfs.log.v1.Closed.FileR\x05files\x1a*\n" +
+	"\x04File\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x10\n" +
+	"\x03uid\x18\x02 \x01(\rR\x03uid\"s\n" +
 	"\vChunkCommit\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1c\n" +
 	"\tcommitted\x18\x02 \x01(\rR\tcommitted\x12\x18\n" +
@@ -7934,7 +8052,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),             // 0: dfs.log.v1.Batch
 	(*Time)(nil),              // 1: dfs.log.v1.Time
@@ -7952,88 +8070,90 @@ var file_log_proto_goTypes = []any{
 	(*Commit)(nil),            // 13: dfs.log.v1.Commit
 	(*Replay)(nil),            // 14: dfs.log.v1.Replay
 	(*FileCommit)(nil),        // 15: dfs.log.v1.FileCommit
-	(*ChunkCommit)(nil),       // 16: dfs.log.v1.ChunkCommit
-	(*Lock)(nil),              // 17: dfs.log.v1.Lock
-	(*SetLock)(nil),           // 18: dfs.log.v1.SetLock
-	(*PutLocks)(nil),          // 19: dfs.log.v1.PutLocks
-	(*Fallocate)(nil),         // 20: dfs.log.v1.Fallocate
-	(*CopyRange)(nil),         // 21: dfs.log.v1.CopyRange
-	(*SetPresent)(nil),        // 22: dfs.log.v1.SetPresent
-	(*Access)(nil),            // 23: dfs.log.v1.Access
-	(*SetPolicy)(nil),         // 24: dfs.log.v1.SetPolicy
-	(*GrantIDs)(nil),          // 25: dfs.log.v1.GrantIDs
-	(*OpenSession)(nil),       // 26: dfs.log.v1.OpenSession
-	(*CloseSession)(nil),      // 27: dfs.log.v1.CloseSession
-	(*Reap)(nil),              // 28: dfs.log.v1.Reap
-	(*DropChunks)(nil),        // 29: dfs.log.v1.DropChunks
-	(*Bootstrap)(nil),         // 30: dfs.log.v1.Bootstrap
-	(*Server)(nil),            // 31: dfs.log.v1.Server
-	(*Acting)(nil),            // 32: dfs.log.v1.Acting
-	(*PutMap)(nil),            // 33: dfs.log.v1.PutMap
-	(*SplitGroups)(nil),       // 34: dfs.log.v1.SplitGroups
-	(*PutMaster)(nil),         // 35: dfs.log.v1.PutMaster
-	(*RemoveMaster)(nil),      // 36: dfs.log.v1.RemoveMaster
-	(*SetConfig)(nil),         // 37: dfs.log.v1.SetConfig
-	(*SetLevel)(nil),          // 38: dfs.log.v1.SetLevel
-	(*SetPhase)(nil),          // 39: dfs.log.v1.SetPhase
-	(*VoidLeases)(nil),        // 40: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),        // 41: dfs.log.v1.PutEntries
-	(*PutArea)(nil),           // 42: dfs.log.v1.PutArea
-	(*EndArea)(nil),           // 43: dfs.log.v1.EndArea
-	(*Entrance)(nil),          // 44: dfs.log.v1.Entrance
-	(*Entry)(nil),             // 45: dfs.log.v1.Entry
-	(*PutJob)(nil),            // 46: dfs.log.v1.PutJob
-	(*Place)(nil),             // 47: dfs.log.v1.Place
-	(*StartTreeJob)(nil),      // 48: dfs.log.v1.StartTreeJob
-	(*BeginClone)(nil),        // 49: dfs.log.v1.BeginClone
-	(*ContinueClone)(nil),     // 50: dfs.log.v1.ContinueClone
-	(*AddBacklinks)(nil),      // 51: dfs.log.v1.AddBacklinks
-	(*Prune)(nil),             // 52: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),       // 53: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),        // 54: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),       // 55: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),       // 56: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),      // 57: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),    // 58: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),             // 59: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil),   // 60: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),      // 61: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),           // 62: dfs.log.v1.Repoint
-	(*Purge)(nil),             // 63: dfs.log.v1.Purge
-	(*Recover)(nil),           // 64: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),      // 65: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),           // 66: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),         // 67: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),           // 68: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),          // 69: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),    // 70: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),        // 71: dfs.log.v1.CountQuota
-	(*Refuse)(nil),            // 72: dfs.log.v1.Refuse
-	(*Spot)(nil),              // 73: dfs.log.v1.Spot
-	(*Condition)(nil),         // 74: dfs.log.v1.Condition
-	(*Draft)(nil),             // 75: dfs.log.v1.Draft
-	(*Fill)(nil),              // 76: dfs.log.v1.Fill
-	(*Splice)(nil),            // 77: dfs.log.v1.Splice
-	(*Publish)(nil),           // 78: dfs.log.v1.Publish
-	(*Unpublish)(nil),         // 79: dfs.log.v1.Unpublish
-	(*ObjectLock)(nil),        // 80: dfs.log.v1.ObjectLock
-	(*Pick)(nil),              // 81: dfs.log.v1.Pick
-	(*Amend)(nil),             // 82: dfs.log.v1.Amend
-	(*PutVersioning)(nil),     // 83: dfs.log.v1.PutVersioning
-	(*Order)(nil),             // 84: dfs.log.v1.Order
-	(*MakeVolume)(nil),        // 85: dfs.log.v1.MakeVolume
-	(*RemoveVolume)(nil),      // 86: dfs.log.v1.RemoveVolume
-	(*ForgetVolume)(nil),      // 87: dfs.log.v1.ForgetVolume
-	(*Premise)(nil),           // 88: dfs.log.v1.Premise
-	(*Repoint_Row)(nil),       // 89: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),     // 90: dfs.log.v1.Publish.Xattr
-	(*Publish_OldRights)(nil), // 91: dfs.log.v1.Publish.OldRights
+	(*Closed)(nil),            // 16: dfs.log.v1.Closed
+	(*ChunkCommit)(nil),       // 17: dfs.log.v1.ChunkCommit
+	(*Lock)(nil),              // 18: dfs.log.v1.Lock
+	(*SetLock)(nil),           // 19: dfs.log.v1.SetLock
+	(*PutLocks)(nil),          // 20: dfs.log.v1.PutLocks
+	(*Fallocate)(nil),         // 21: dfs.log.v1.Fallocate
+	(*CopyRange)(nil),         // 22: dfs.log.v1.CopyRange
+	(*SetPresent)(nil),        // 23: dfs.log.v1.SetPresent
+	(*Access)(nil),            // 24: dfs.log.v1.Access
+	(*SetPolicy)(nil),         // 25: dfs.log.v1.SetPolicy
+	(*GrantIDs)(nil),          // 26: dfs.log.v1.GrantIDs
+	(*OpenSession)(nil),       // 27: dfs.log.v1.OpenSession
+	(*CloseSession)(nil),      // 28: dfs.log.v1.CloseSession
+	(*Reap)(nil),              // 29: dfs.log.v1.Reap
+	(*DropChunks)(nil),        // 30: dfs.log.v1.DropChunks
+	(*Bootstrap)(nil),         // 31: dfs.log.v1.Bootstrap
+	(*Server)(nil),            // 32: dfs.log.v1.Server
+	(*Acting)(nil),            // 33: dfs.log.v1.Acting
+	(*PutMap)(nil),            // 34: dfs.log.v1.PutMap
+	(*SplitGroups)(nil),       // 35: dfs.log.v1.SplitGroups
+	(*PutMaster)(nil),         // 36: dfs.log.v1.PutMaster
+	(*RemoveMaster)(nil),      // 37: dfs.log.v1.RemoveMaster
+	(*SetConfig)(nil),         // 38: dfs.log.v1.SetConfig
+	(*SetLevel)(nil),          // 39: dfs.log.v1.SetLevel
+	(*SetPhase)(nil),          // 40: dfs.log.v1.SetPhase
+	(*VoidLeases)(nil),        // 41: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),        // 42: dfs.log.v1.PutEntries
+	(*PutArea)(nil),           // 43: dfs.log.v1.PutArea
+	(*EndArea)(nil),           // 44: dfs.log.v1.EndArea
+	(*Entrance)(nil),          // 45: dfs.log.v1.Entrance
+	(*Entry)(nil),             // 46: dfs.log.v1.Entry
+	(*PutJob)(nil),            // 47: dfs.log.v1.PutJob
+	(*Place)(nil),             // 48: dfs.log.v1.Place
+	(*StartTreeJob)(nil),      // 49: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),        // 50: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),     // 51: dfs.log.v1.ContinueClone
+	(*AddBacklinks)(nil),      // 52: dfs.log.v1.AddBacklinks
+	(*Prune)(nil),             // 53: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),       // 54: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),        // 55: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),       // 56: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),       // 57: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),      // 58: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),    // 59: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),             // 60: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil),   // 61: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),      // 62: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),           // 63: dfs.log.v1.Repoint
+	(*Purge)(nil),             // 64: dfs.log.v1.Purge
+	(*Recover)(nil),           // 65: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),      // 66: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),           // 67: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),         // 68: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),           // 69: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),          // 70: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),    // 71: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),        // 72: dfs.log.v1.CountQuota
+	(*Refuse)(nil),            // 73: dfs.log.v1.Refuse
+	(*Spot)(nil),              // 74: dfs.log.v1.Spot
+	(*Condition)(nil),         // 75: dfs.log.v1.Condition
+	(*Draft)(nil),             // 76: dfs.log.v1.Draft
+	(*Fill)(nil),              // 77: dfs.log.v1.Fill
+	(*Splice)(nil),            // 78: dfs.log.v1.Splice
+	(*Publish)(nil),           // 79: dfs.log.v1.Publish
+	(*Unpublish)(nil),         // 80: dfs.log.v1.Unpublish
+	(*ObjectLock)(nil),        // 81: dfs.log.v1.ObjectLock
+	(*Pick)(nil),              // 82: dfs.log.v1.Pick
+	(*Amend)(nil),             // 83: dfs.log.v1.Amend
+	(*PutVersioning)(nil),     // 84: dfs.log.v1.PutVersioning
+	(*Order)(nil),             // 85: dfs.log.v1.Order
+	(*MakeVolume)(nil),        // 86: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),      // 87: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),      // 88: dfs.log.v1.ForgetVolume
+	(*Premise)(nil),           // 89: dfs.log.v1.Premise
+	(*Closed_File)(nil),       // 90: dfs.log.v1.Closed.File
+	(*Repoint_Row)(nil),       // 91: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),     // 92: dfs.log.v1.Publish.Xattr
+	(*Publish_OldRights)(nil), // 93: dfs.log.v1.Publish.OldRights
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
 	1,   // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
 	2,   // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
-	88,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
+	89,  // 3: dfs.log.v1.Command.premises:type_name -> dfs.log.v1.Premise
 	5,   // 4: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
 	6,   // 5: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
 	7,   // 6: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
@@ -8043,115 +8163,117 @@ var file_log_proto_depIdxs = []int32{
 	11,  // 10: dfs.log.v1.Command.set_xattr:type_name -> dfs.log.v1.SetXattr
 	12,  // 11: dfs.log.v1.Command.remove_xattr:type_name -> dfs.log.v1.RemoveXattr
 	13,  // 12: dfs.log.v1.Command.commit:type_name -> dfs.log.v1.Commit
-	24,  // 13: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
-	25,  // 14: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
-	26,  // 15: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
-	27,  // 16: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
-	28,  // 17: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
-	29,  // 18: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
-	30,  // 19: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
-	33,  // 20: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
-	35,  // 21: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
-	36,  // 22: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
-	18,  // 23: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
-	19,  // 24: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
-	20,  // 25: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
-	21,  // 26: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
+	25,  // 13: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
+	26,  // 14: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
+	27,  // 15: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
+	28,  // 16: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
+	29,  // 17: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
+	30,  // 18: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
+	31,  // 19: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
+	34,  // 20: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
+	36,  // 21: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
+	37,  // 22: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
+	19,  // 23: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
+	20,  // 24: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
+	21,  // 25: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
+	22,  // 26: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
 	14,  // 27: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
-	23,  // 28: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
-	22,  // 29: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
-	38,  // 30: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
-	37,  // 31: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
-	34,  // 32: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
-	46,  // 33: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
-	40,  // 34: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
-	39,  // 35: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
-	41,  // 36: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
-	42,  // 37: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	55,  // 38: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	58,  // 39: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	59,  // 40: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	60,  // 41: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	61,  // 42: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	62,  // 43: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	63,  // 44: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	64,  // 45: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	65,  // 46: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	66,  // 47: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	67,  // 48: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	69,  // 49: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	71,  // 50: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	72,  // 51: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	56,  // 52: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	57,  // 53: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	48,  // 54: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	49,  // 55: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	50,  // 56: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	52,  // 57: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	53,  // 58: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	54,  // 59: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	70,  // 60: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	75,  // 61: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
-	76,  // 62: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
-	77,  // 63: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
-	78,  // 64: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
-	79,  // 65: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
-	84,  // 66: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	82,  // 67: dfs.log.v1.Command.amend:type_name -> dfs.log.v1.Amend
-	83,  // 68: dfs.log.v1.Command.put_versioning:type_name -> dfs.log.v1.PutVersioning
-	85,  // 69: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
-	86,  // 70: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
-	87,  // 71: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
-	43,  // 72: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
-	51,  // 73: dfs.log.v1.Command.add_backlinks:type_name -> dfs.log.v1.AddBacklinks
-	1,   // 74: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 75: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 76: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 77: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 78: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 79: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 80: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 81: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 82: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 83: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 84: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 85: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 86: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 87: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	45,  // 88: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	44,  // 89: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 90: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 91: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	47,  // 92: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	44,  // 93: dfs.log.v1.AddBacklinks.entries:type_name -> dfs.log.v1.Entrance
-	44,  // 94: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	89,  // 95: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	68,  // 96: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	68,  // 97: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 98: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 99: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 100: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	73,  // 101: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	74,  // 102: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 103: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	90,  // 104: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	91,  // 105: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
-	80,  // 106: dfs.log.v1.Publish.lock:type_name -> dfs.log.v1.ObjectLock
-	44,  // 107: dfs.log.v1.Publish.parts:type_name -> dfs.log.v1.Entrance
-	73,  // 108: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	74,  // 109: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	44,  // 110: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	81,  // 111: dfs.log.v1.Unpublish.pick:type_name -> dfs.log.v1.Pick
-	73,  // 112: dfs.log.v1.Amend.spot:type_name -> dfs.log.v1.Spot
-	81,  // 113: dfs.log.v1.Amend.pick:type_name -> dfs.log.v1.Pick
-	80,  // 114: dfs.log.v1.Amend.lock:type_name -> dfs.log.v1.ObjectLock
-	44,  // 115: dfs.log.v1.PutVersioning.entries:type_name -> dfs.log.v1.Entrance
-	3,   // 116: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	117, // [117:117] is the sub-list for method output_type
-	117, // [117:117] is the sub-list for method input_type
-	117, // [117:117] is the sub-list for extension type_name
-	117, // [117:117] is the sub-list for extension extendee
-	0,   // [0:117] is the sub-list for field type_name
+	24,  // 28: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
+	16,  // 29: dfs.log.v1.Command.closed:type_name -> dfs.log.v1.Closed
+	23,  // 30: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
+	39,  // 31: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
+	38,  // 32: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
+	35,  // 33: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
+	47,  // 34: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	41,  // 35: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
+	40,  // 36: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
+	42,  // 37: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
+	43,  // 38: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
+	56,  // 39: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	59,  // 40: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	60,  // 41: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	61,  // 42: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	62,  // 43: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	63,  // 44: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	64,  // 45: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	65,  // 46: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	66,  // 47: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	67,  // 48: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	68,  // 49: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	70,  // 50: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	72,  // 51: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	73,  // 52: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	57,  // 53: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	58,  // 54: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	49,  // 55: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	50,  // 56: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	51,  // 57: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	53,  // 58: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	54,  // 59: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	55,  // 60: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	71,  // 61: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	76,  // 62: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
+	77,  // 63: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
+	78,  // 64: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
+	79,  // 65: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
+	80,  // 66: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
+	85,  // 67: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	83,  // 68: dfs.log.v1.Command.amend:type_name -> dfs.log.v1.Amend
+	84,  // 69: dfs.log.v1.Command.put_versioning:type_name -> dfs.log.v1.PutVersioning
+	86,  // 70: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	87,  // 71: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	88,  // 72: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	44,  // 73: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
+	52,  // 74: dfs.log.v1.Command.add_backlinks:type_name -> dfs.log.v1.AddBacklinks
+	1,   // 75: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 76: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 77: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	17,  // 78: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 79: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 80: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 81: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 82: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 83: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	90,  // 84: dfs.log.v1.Closed.files:type_name -> dfs.log.v1.Closed.File
+	18,  // 85: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	18,  // 86: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 87: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	32,  // 88: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	33,  // 89: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	46,  // 90: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	45,  // 91: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 92: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 93: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	48,  // 94: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	45,  // 95: dfs.log.v1.AddBacklinks.entries:type_name -> dfs.log.v1.Entrance
+	45,  // 96: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	91,  // 97: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	69,  // 98: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	69,  // 99: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 100: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 101: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	22,  // 102: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	74,  // 103: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	75,  // 104: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 105: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	92,  // 106: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	93,  // 107: dfs.log.v1.Publish.rights:type_name -> dfs.log.v1.Publish.OldRights
+	81,  // 108: dfs.log.v1.Publish.lock:type_name -> dfs.log.v1.ObjectLock
+	45,  // 109: dfs.log.v1.Publish.parts:type_name -> dfs.log.v1.Entrance
+	74,  // 110: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	75,  // 111: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	45,  // 112: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	82,  // 113: dfs.log.v1.Unpublish.pick:type_name -> dfs.log.v1.Pick
+	74,  // 114: dfs.log.v1.Amend.spot:type_name -> dfs.log.v1.Spot
+	82,  // 115: dfs.log.v1.Amend.pick:type_name -> dfs.log.v1.Pick
+	81,  // 116: dfs.log.v1.Amend.lock:type_name -> dfs.log.v1.ObjectLock
+	45,  // 117: dfs.log.v1.PutVersioning.entries:type_name -> dfs.log.v1.Entrance
+	3,   // 118: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	119, // [119:119] is the sub-list for method output_type
+	119, // [119:119] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -8185,6 +8307,7 @@ func file_log_proto_init() {
 		(*Command_CopyRange)(nil),
 		(*Command_Replay)(nil),
 		(*Command_Access)(nil),
+		(*Command_Closed)(nil),
 		(*Command_SetPresent)(nil),
 		(*Command_SetLevel)(nil),
 		(*Command_SetConfig)(nil),
@@ -8232,14 +8355,14 @@ func file_log_proto_init() {
 		(*Command_AddBacklinks)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
-	file_log_proto_msgTypes[74].OneofWrappers = []any{}
+	file_log_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
