@@ -65,6 +65,12 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Objects/ExportAccessKeys": {Admin},
 	"/dfs.mirror.v1.Mirrors/LeftBehind":     {Admin},
 
+	"/dfs.meta.v1.Webhooks/AddWebhook":      {Admin},
+	"/dfs.meta.v1.Webhooks/RemoveWebhook":   {Admin},
+	"/dfs.meta.v1.Webhooks/ListWebhooks":    {Viewer, Admin},
+	"/dfs.meta.v1.Webhooks/OfferedWebhooks": {S3, Admin},
+	"/dfs.meta.v1.Webhooks/ReportDelivery":  {S3, Admin},
+
 	"/dfs.volume.v1.Volumes/CreateVolume":   {CSI},
 	"/dfs.volume.v1.Volumes/DeleteVolume":   {CSI, Admin},
 	"/dfs.volume.v1.Volumes/ExpandVolume":   {CSI},

@@ -41,6 +41,9 @@ const (
 	ForeignTable        = 43 // by subvolume: a marker, while it is a mirror
 	PurgedTable         = 44 // by subvolume: its revision is the first snapshot after a purge. The state writes it itself
 	RestoringTable      = 45 // by folder: it may be the target of an unfinished restore from a backup
+
+	WebhookTable      = 50 // by a small number
+	SubscriptionTable = 51 // by that number and the hash of a bucket's name
 )
 
 // Bounds of entries.

@@ -32,6 +32,8 @@ type Publish struct {
 	Keeps uint64
 	Lock  object.Lock
 	Parts []Entrance // of the upload that it completes. They go, so that no quota counts their bytes twice
+
+	Origin object.Origin // only for the change feed, from format.Webhooks on
 }
 
 // publishing is what a Publish replaces.

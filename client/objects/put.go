@@ -27,12 +27,13 @@ type Target struct {
 
 	Rights *metapb.OldRights // of a copy from a snapshot
 	Lock   *metapb.ObjectLock
+	Origin object.Origin
 }
 
 func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 	return &metapb.ObjectChange{
 		Kind: metapb.ObjectChange_PUBLISH, Scope: b.scope, Key: []byte(t.Key), Condition: conditionToProto(t.If), Etag: d.ETag, Checksum: d.Checksum, Xattrs: rpc.XattrsToProto(t.Xattrs),
-		Part: uint64(t.Part), Rights: t.Rights, Lock: t.Lock,
+		Part: uint64(t.Part), Rights: t.Rights, Lock: t.Lock, Origin: uint32(t.Origin),
 	}
 }
 

@@ -6358,6 +6358,7 @@ type Publish struct {
 	Rights        *Publish_OldRights     `protobuf:"bytes,13,opt,name=rights,proto3" json:"rights,omitempty"`
 	Lock          *ObjectLock            `protobuf:"bytes,14,opt,name=lock,proto3" json:"lock,omitempty"`
 	Parts         []*Entrance            `protobuf:"bytes,15,rep,name=parts,proto3" json:"parts,omitempty"`
+	Origin        uint32                 `protobuf:"varint,16,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6495,6 +6496,13 @@ func (x *Publish) GetParts() []*Entrance {
 		return x.Parts
 	}
 	return nil
+}
+
+func (x *Publish) GetOrigin() uint32 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
 }
 
 type Unpublish struct {
@@ -7956,7 +7964,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\xe1\x05\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\xf9\x05\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -7973,7 +7981,8 @@ const file_log_proto_rawDesc = "" +
 	"\x05keeps\x18\f \x01(\x04R\x05keeps\x125\n" +
 	"\x06rights\x18\r \x01(\v2\x1d.dfs.log.v1.Publish.OldRightsR\x06rights\x12*\n" +
 	"\x04lock\x18\x0e \x01(\v2\x16.dfs.log.v1.ObjectLockR\x04lock\x12*\n" +
-	"\x05parts\x18\x0f \x03(\v2\x14.dfs.log.v1.EntranceR\x05parts\x1a1\n" +
+	"\x05parts\x18\x0f \x03(\v2\x14.dfs.log.v1.EntranceR\x05parts\x12\x16\n" +
+	"\x06origin\x18\x10 \x01(\rR\x06origin\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x1a\xa3\x01\n" +

@@ -456,6 +456,7 @@ type FeedObject struct {
 	Marker        bool                   `protobuf:"varint,3,opt,name=marker,proto3" json:"marker,omitempty"`   // REMOVED: the key has got a delete marker, whose id is version
 	Old           bool                   `protobuf:"varint,4,opt,name=old,proto3" json:"old,omitempty"`         // REMOVED: an old version or a delete marker has gone, and the current object is as it was
 	Put           bool                   `protobuf:"varint,5,opt,name=put,proto3" json:"put,omitempty"`         // CREATED, CLOSED: a gateway has published the object. Only then is a folder CLOSED
+	Origin        uint32                 `protobuf:"varint,6,opt,name=origin,proto3" json:"origin,omitempty"`   // with put: object.Origin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -525,6 +526,13 @@ func (x *FeedObject) GetPut() bool {
 	return false
 }
 
+func (x *FeedObject) GetOrigin() uint32 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
+}
+
 var File_feed_proto protoreflect.FileDescriptor
 
 const file_feed_proto_rawDesc = "" +
@@ -577,14 +585,15 @@ const file_feed_proto_rawDesc = "" +
 	"\x06RESCAN\x10@\"6\n" +
 	"\bFeedName\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\"v\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"\x8e\x01\n" +
 	"\n" +
 	"FeedObject\x12\x12\n" +
 	"\x04etag\x18\x01 \x01(\tR\x04etag\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06marker\x18\x03 \x01(\bR\x06marker\x12\x10\n" +
 	"\x03old\x18\x04 \x01(\bR\x03old\x12\x10\n" +
-	"\x03put\x18\x05 \x01(\bR\x03put2L\n" +
+	"\x03put\x18\x05 \x01(\bR\x03put\x12\x16\n" +
+	"\x06origin\x18\x06 \x01(\rR\x06origin2L\n" +
 	"\x04Feed\x12D\n" +
 	"\bReadFeed\x12\x1c.dfs.meta.v1.ReadFeedRequest\x1a\x1a.dfs.meta.v1.ReadFeedReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
 

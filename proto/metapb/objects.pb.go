@@ -1599,6 +1599,7 @@ type ObjectChange struct {
 	Bypass        bool                   `protobuf:"varint,23,opt,name=bypass,proto3" json:"bypass,omitempty"`
 	SetsRetention bool                   `protobuf:"varint,24,opt,name=sets_retention,json=setsRetention,proto3" json:"sets_retention,omitempty"`
 	SetsHold      bool                   `protobuf:"varint,25,opt,name=sets_hold,json=setsHold,proto3" json:"sets_hold,omitempty"`
+	Origin        uint32                 `protobuf:"varint,26,opt,name=origin,proto3" json:"origin,omitempty"` // object.Origin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1806,6 +1807,13 @@ func (x *ObjectChange) GetSetsHold() bool {
 		return x.SetsHold
 	}
 	return false
+}
+
+func (x *ObjectChange) GetOrigin() uint32 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
 }
 
 // AccessKey is also the value of an entry.
@@ -2835,7 +2843,7 @@ const file_objects_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\x12\x16\n" +
-	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xa3\a\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xbb\a\n" +
 	"\fObjectChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.dfs.meta.v1.ObjectChange.KindR\x04kind\x12(\n" +
@@ -2862,7 +2870,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x04lock\x18\x16 \x01(\v2\x17.dfs.meta.v1.ObjectLockR\x04lock\x12\x16\n" +
 	"\x06bypass\x18\x17 \x01(\bR\x06bypass\x12%\n" +
 	"\x0esets_retention\x18\x18 \x01(\bR\rsetsRetention\x12\x1b\n" +
-	"\tsets_hold\x18\x19 \x01(\bR\bsetsHold\"n\n" +
+	"\tsets_hold\x18\x19 \x01(\bR\bsetsHold\x12\x16\n" +
+	"\x06origin\x18\x1a \x01(\rR\x06origin\"n\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06CHUNKS\x10\x00\x12\t\n" +

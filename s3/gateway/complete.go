@@ -62,7 +62,7 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	if err != nil {
 		return nil, err
 	}
-	t, sources := objects.Target{Key: u.Key, If: r.condition(), Joins: true, Part: dfs.Ino(parts[0].Ino)}, make([]objects.Source, len(parts))
+	t, sources := objects.Target{Key: u.Key, If: r.condition(), Joins: true, Part: dfs.Ino(parts[0].Ino), Origin: object.ByParts}, make([]objects.Source, len(parts))
 	for i, p := range parts {
 		sources[i], t.Size = objects.Source{Ino: dfs.Ino(p.Ino), Written: p.Written, Len: int64(p.Size)}, t.Size+int64(p.Size)
 	}

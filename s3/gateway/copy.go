@@ -96,7 +96,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if same && !byID && home == 0 && in.MetadataDirective != types.MetadataDirectiveReplace && in.TaggingDirective != types.TaggingDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
-		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock}, from.Digest
+		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size(), Rights: from.Rights, Lock: r.lock, Origin: object.ByCopy}, from.Digest
 		t.Xattrs, err = r.copiedXattrs(from, &in)
 		// The copy of an upload in parts is one piece, with its MD5. AWS makes no larger copy than putMax.
 		joins := (!same || byID || from.Version != 0) && from.Xattr(partsXattr) != "" && strings.Contains(digest.ETag, "-") && t.Size <= putMax

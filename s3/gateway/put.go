@@ -77,6 +77,9 @@ func unquoted(etag string) string {
 func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out s3response.PutObjectOutput, err error) {
 	r := requestOf(ctx)
 	t := &objects.Target{Key: *in.Key, If: r.condition(), Size: *in.ContentLength, Lock: r.lock}
+	if r.http.IsPost() {
+		t.Origin = object.ByForm
+	}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
 	if t.Xattrs, err = r.xattrs(h, in.Metadata); err != nil {
 		return out, err

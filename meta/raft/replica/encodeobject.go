@@ -26,7 +26,7 @@ func objectToProto(p *logpb.Command, op meta.Op) bool {
 		p.Op = &logpb.Command_Publish{Publish: &logpb.Publish{
 			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Ino: uint64(op.Ino), Drafted: op.Drafted, Layout: uint32(op.Layout), Area: uint64(op.Subvolume),
 			Extents: slice(op.Extents, extentToProto), Umask: op.Umask, Etag: []byte(op.Digest.ETag), Checksum: []byte(op.Digest.Checksum), Keeps: op.Keeps,
-			Rights: oldRightsToProto(op.Rights), Lock: objectLockToProto(op.Lock), Parts: slice(op.Parts, entranceToProto),
+			Rights: oldRightsToProto(op.Rights), Lock: objectLockToProto(op.Lock), Parts: slice(op.Parts, entranceToProto), Origin: uint32(op.Origin),
 			Xattrs: slice(op.Xattrs, func(x object.Xattr) *logpb.Publish_Xattr {
 				return &logpb.Publish_Xattr{Name: []byte(x.Name), Value: []byte(x.Value)}
 			}),
@@ -71,7 +71,7 @@ func objectFromProto(p *logpb.Command) meta.Op {
 		return &meta.Publish{
 			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Ino: dfs.Ino(o.Ino), Drafted: o.Drafted, Layout: dfs.Layout(o.Layout), Subvolume: dfs.Ino(o.Area),
 			Extents: slice(o.Extents, extentFromProto), Umask: o.Umask, Digest: object.Digest{ETag: string(o.Etag), Checksum: string(o.Checksum)}, Keeps: o.Keeps,
-			Lock: objectLockFromProto(o.Lock), Parts: slice(o.Parts, entranceFromProto),
+			Lock: objectLockFromProto(o.Lock), Parts: slice(o.Parts, entranceFromProto), Origin: object.Origin(o.Origin),
 			Rights: access.OldRights{Mode: o.Rights.GetMode(), GID: o.Rights.GetGid(), ACL: o.Rights.GetAcl(), Closed: o.Rights.GetClosed(), Restores: o.Rights.GetRestores(), UID: o.Rights.GetUid(), Version: o.Rights.GetVersion()},
 			Xattrs: slice(o.Xattrs, func(x *logpb.Publish_Xattr) object.Xattr {
 				return object.Xattr{Name: string(x.Name), Value: string(x.Value)}

@@ -268,6 +268,9 @@ func (b *batch) operation(v meta.View, scope *listing.Scope, c *metapb.ObjectCha
 			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Subvolume: dfs.Ino(c.Area), Keeps: c.Written, Lock: lockOf(c.Lock),
 			Extents: rpc.ExtentsFromProto(c.Extents), Umask: umask, Rights: rights, Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
 		}
+		if b.allows(format.Webhooks) {
+			op.Origin = object.Origin(c.Origin)
+		}
 		if c.Part != 0 && b.allows(format.PublishedParts) {
 			op.Parts, err = k.Parts(op.Xattrs)
 		}
