@@ -58,6 +58,7 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Objects/Buckets":         {S3, Viewer, Admin},
 	"/dfs.meta.v1.Objects/SetVersioning":   {S3, Admin},
 	"/dfs.meta.v1.Objects/SetKeyPolicy":    {Admin},
+	"/dfs.meta.v1.Objects/SetKeyTrust":     {Admin},
 	"/dfs.meta.v1.Objects/AddAccessKey":    {Admin},
 	"/dfs.meta.v1.Objects/RemoveAccessKey": {Admin},
 	"/dfs.meta.v1.Objects/AccessKeys":      {Viewer, Admin},

@@ -31,7 +31,7 @@ func newS3(g *global) *cobra.Command {
 		Long: `An object is a file, and a bucket is a folder. A key acts as one user, within one folder.
 dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
-		cli.Group(&cobra.Command{Use: "key", Short: "Add, export, import, list, limit and remove access keys"}, newKeyAdd(g), newKeyExport(g), newKeyImport(g), newKeyList(g), newKeyPolicy(g), newKeyRemove(g)),
+		cli.Group(&cobra.Command{Use: "key", Short: "Add, export, import, list, limit and remove access keys, and say whom they trust"}, newKeyAdd(g), newKeyExport(g), newKeyImport(g), newKeyList(g), newKeyPolicy(g), newKeyRemove(g), newKeyTrust(g)),
 		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketOmitted(), newBucketRemove(g)),
 		g.classes().StorageClass(),
 	)

@@ -49,13 +49,14 @@ type keyView struct {
 	Lost     bool     `json:"secret_lost"`
 
 	Policy json.RawMessage `json:"policy,omitempty"`
+	Trust  []trustView     `json:"trust,omitempty"`
 }
 
 func viewOfKey(k *metapb.AccessKey) keyView {
 	c := rpc.CredFromProto(k.Actor.GetCred())
 	return keyView{
 		Name: k.Name, ID: k.Id, UID: c.UID, GID: c.GID, Groups: append([]uint32{}, c.Groups...), Path: string(k.Actor.GetPath()), ReadOnly: k.ReadOnly, Made: k.Made, Ends: k.Ends, Lost: k.Lost,
-		Policy: k.Policy,
+		Policy: k.Policy, Trust: viewsOfTrust(k),
 	}
 }
 
@@ -272,9 +273,9 @@ func newKeyImport(g *global) *cobra.Command {
 	cmd := o.register(&cobra.Command{
 		Use:   "import {FILE | NAME ID --user USER --path FOLDER}",
 		Short: "Add the access keys of another cluster or server, so that their programs need no new ones",
-		Long: `FILE comes from 'dfs s3 key export'. Its keys get their ids, secrets, users, folders and policies
-back. If the exported folder has another path here, give that as --path. Keys that this cluster
-has already stay as they are.
+		Long: `FILE comes from 'dfs s3 key export'. Its keys get their ids, secrets, users, folders, policies and
+trust rules back. If the exported folder has another path here, give that as --path. Keys that this
+cluster has already stay as they are, apart from getting those rules.
 
 With NAME and ID, it adds one key of another server.
 It reads the secret from standard input, where other users cannot see it. The input is the secret
@@ -363,6 +364,9 @@ func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
 		if len(k.Policy) > 0 {
 			rights += ", policy"
 		}
+		if len(k.Trust) > 0 {
+			rights += ", trust"
+		}
 		switch {
 		case v.Lost:
 			ends = "ended with its CA"
@@ -397,7 +401,7 @@ func newKeyRemove(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:     "remove NAME|ID",
 		Short:   "Remove an access key",
-		Long:    "When this returns, no gateway accepts the key or its presigned URLs. Its buckets and their\npolicies stay.",
+		Long:    "When this returns, no gateway accepts the key, its temporary credentials or its presigned\nURLs. Its buckets and their policies stay.",
 		Example: "  dfs s3 key remove ann",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -25,6 +25,7 @@ import (
 	"dfs/internal/cli/input"
 	"dfs/internal/cli/text"
 	"dfs/internal/protocol/format"
+	"dfs/object/trust"
 	"dfs/proto/metapb"
 )
 
@@ -54,13 +55,15 @@ type savedKey struct {
 	ReadOnly bool     `json:"read_only"`
 	Ends     int64    `json:"ends"`             // 0: never
 	Policy   string   `json:"policy,omitempty"` // as text, so that it comes back byte for byte
+
+	Trust []trustView `json:"trust,omitempty"`
 }
 
 func savedKeyOf(k *metapb.AccessKey) savedKey {
 	v := viewOfKey(k)
 	return savedKey{
 		Name: v.Name, ID: v.ID, Secret: k.Secret, UID: &v.UID, GID: &v.GID, Groups: k.Actor.GetCred().GetGroups(), Umask: fmt.Sprintf("%03o", k.Actor.GetUmask()),
-		Path: v.Path, Exact: cli.Bytes(v.Path), ReadOnly: v.ReadOnly, Ends: v.Ends, Policy: string(k.Policy),
+		Path: v.Path, Exact: cli.Bytes(v.Path), ReadOnly: v.ReadOnly, Ends: v.Ends, Policy: string(k.Policy), Trust: v.Trust,
 	}
 }
 
@@ -73,6 +76,11 @@ func (k savedKey) accessKey() (*metapb.AccessKey, error) {
 	}
 	if k.UID == nil || k.GID == nil || !path.IsAbs(k.folder()) {
 		return nil, errors.New("want a uid, a gid, and a path that begins with /")
+	}
+	for _, rule := range k.Trust {
+		if err := trust.Check(rule.Issuer, rule.Audience, rule.Subject); err != nil {
+			return nil, err
+		}
 	}
 	actor := &metapb.Actor{Umask: uint32(umask), Cred: &metapb.Cred{Uid: *k.UID, Gid: *k.GID, Groups: k.Groups}}
 	return &metapb.AccessKey{Name: k.Name, Id: k.ID, Secret: k.Secret, Actor: actor, ReadOnly: k.ReadOnly, Ends: k.Ends, Policy: []byte(k.Policy)}, nil
@@ -202,6 +210,9 @@ func (g *global) importKeyFile(cmd *cobra.Command, args []string, from, to strin
 	if slices.ContainsFunc(keys, func(k savedKey) bool { return k.Policy != "" }) {
 		level = format.KeyPolicies
 	}
+	if slices.ContainsFunc(keys, func(k savedKey) bool { return len(k.Trust) > 0 }) {
+		level = format.TrustRules
+	}
 	if err := g.confirmLevel(cmd, "", level); err != nil {
 		return err
 	}
@@ -266,7 +277,15 @@ func (g *global) addSavedKey(ctx context.Context, saved savedKey, from, top stri
 		}
 		return err
 	})
-	return added, cmp.Or(err, refusal)
+	if err = cmp.Or(err, refusal); err != nil {
+		return nil, err
+	}
+	for _, rule := range saved.Trust {
+		if err := g.setTrust(ctx, added, rule, false); err != nil {
+			return nil, err
+		}
+	}
+	return added, nil
 }
 
 // plainFolder returns the folder at a path from the root; 0 if there is none. One behind a symlink does not count: its user

@@ -1831,6 +1831,7 @@ type AccessKey struct {
 	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                                     // in a list: the masters do not have the authority that has sealed the secret
 	Policy        []byte                 `protobuf:"bytes,11,opt,name=policy,proto3" json:"policy,omitempty"`                                  // JSON that limits the key; empty: none
 	NextSnapshot  uint64                 `protobuf:"varint,12,opt,name=next_snapshot,json=nextSnapshot,proto3" json:"next_snapshot,omitempty"` // the snapshots with lower numbers are older; 0: not known
+	Trust         []*TrustRule           `protobuf:"bytes,13,rep,name=trust,proto3" json:"trust,omitempty"`                                    // only SetKeyTrust changes them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1949,6 +1950,158 @@ func (x *AccessKey) GetNextSnapshot() uint64 {
 	return 0
 }
 
+func (x *AccessKey) GetTrust() []*TrustRule {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+// TrustRule says whose OpenID Connect tokens get temporary credentials of an access key. The first three fields identify it.
+type TrustRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"` // a URL, or "kubernetes"
+	Audience      string                 `protobuf:"bytes,2,opt,name=audience,proto3" json:"audience,omitempty"`
+	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"` // a star at its end stands for any text
+	Ca            string                 `protobuf:"bytes,4,opt,name=ca,proto3" json:"ca,omitempty"`           // PEM: the authorities of the issuer's HTTPS certificate; empty: those of the gateway's machine
+	Jwks          string                 `protobuf:"bytes,5,opt,name=jwks,proto3" json:"jwks,omitempty"`       // the issuer's public keys, so that no gateway asks it; empty: gateways fetch them
+	Serial        uint64                 `protobuf:"varint,6,opt,name=serial,proto3" json:"serial,omitempty"`  // random, from the leader. Credentials name it, so they end with the rule
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrustRule) Reset() {
+	*x = TrustRule{}
+	mi := &file_objects_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrustRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrustRule) ProtoMessage() {}
+
+func (x *TrustRule) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrustRule.ProtoReflect.Descriptor instead.
+func (*TrustRule) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TrustRule) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *TrustRule) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *TrustRule) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *TrustRule) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *TrustRule) GetJwks() string {
+	if x != nil {
+		return x.Jwks
+	}
+	return ""
+}
+
+func (x *TrustRule) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+type KeyTrustRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the key
+	Rule          *TrustRule             `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	Remove        bool                   `protobuf:"varint,3,opt,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyTrustRequest) Reset() {
+	*x = KeyTrustRequest{}
+	mi := &file_objects_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyTrustRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyTrustRequest) ProtoMessage() {}
+
+func (x *KeyTrustRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyTrustRequest.ProtoReflect.Descriptor instead.
+func (*KeyTrustRequest) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *KeyTrustRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *KeyTrustRequest) GetRule() *TrustRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *KeyTrustRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
+}
+
 // Bucket is also the value of an entry.
 type Bucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1968,7 +2121,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2133,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2146,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Bucket) GetName() string {
@@ -2078,7 +2231,7 @@ type RegisteredRequest struct {
 
 func (x *RegisteredRequest) Reset() {
 	*x = RegisteredRequest{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2243,7 @@ func (x *RegisteredRequest) String() string {
 func (*RegisteredRequest) ProtoMessage() {}
 
 func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2256,7 @@ func (x *RegisteredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredRequest.ProtoReflect.Descriptor instead.
 func (*RegisteredRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RegisteredRequest) GetSession() uint64 {
@@ -2145,7 +2298,7 @@ type RegisteredReply struct {
 
 func (x *RegisteredReply) Reset() {
 	*x = RegisteredReply{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2310,7 @@ func (x *RegisteredReply) String() string {
 func (*RegisteredReply) ProtoMessage() {}
 
 func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2323,7 @@ func (x *RegisteredReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisteredReply.ProtoReflect.Descriptor instead.
 func (*RegisteredReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegisteredReply) GetAccessKey() *AccessKey {
@@ -2206,7 +2359,7 @@ type PutBucketRequest struct {
 
 func (x *PutBucketRequest) Reset() {
 	*x = PutBucketRequest{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2371,7 @@ func (x *PutBucketRequest) String() string {
 func (*PutBucketRequest) ProtoMessage() {}
 
 func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2384,7 @@ func (x *PutBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketRequest.ProtoReflect.Descriptor instead.
 func (*PutBucketRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutBucketRequest) GetBucket() *Bucket {
@@ -2271,7 +2424,7 @@ type PutBucketReply struct {
 
 func (x *PutBucketReply) Reset() {
 	*x = PutBucketReply{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2436,7 @@ func (x *PutBucketReply) String() string {
 func (*PutBucketReply) ProtoMessage() {}
 
 func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2449,7 @@ func (x *PutBucketReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucketReply.ProtoReflect.Descriptor instead.
 func (*PutBucketReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutBucketReply) GetErrno() uint32 {
@@ -2316,7 +2469,7 @@ type RegistryPage struct {
 
 func (x *RegistryPage) Reset() {
 	*x = RegistryPage{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2481,7 @@ func (x *RegistryPage) String() string {
 func (*RegistryPage) ProtoMessage() {}
 
 func (x *RegistryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2494,7 @@ func (x *RegistryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryPage.ProtoReflect.Descriptor instead.
 func (*RegistryPage) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RegistryPage) GetFrom() uint64 {
@@ -2369,7 +2522,7 @@ type BucketsReply struct {
 
 func (x *BucketsReply) Reset() {
 	*x = BucketsReply{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2534,7 @@ func (x *BucketsReply) String() string {
 func (*BucketsReply) ProtoMessage() {}
 
 func (x *BucketsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2547,7 @@ func (x *BucketsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketsReply.ProtoReflect.Descriptor instead.
 func (*BucketsReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BucketsReply) GetBuckets() []*Bucket {
@@ -2428,7 +2581,7 @@ type AccessKeysReply struct {
 
 func (x *AccessKeysReply) Reset() {
 	*x = AccessKeysReply{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2593,7 @@ func (x *AccessKeysReply) String() string {
 func (*AccessKeysReply) ProtoMessage() {}
 
 func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2606,7 @@ func (x *AccessKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessKeysReply.ProtoReflect.Descriptor instead.
 func (*AccessKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AccessKeysReply) GetKeys() []*AccessKey {
@@ -2480,7 +2633,7 @@ type ExportKeysRequest struct {
 
 func (x *ExportKeysRequest) Reset() {
 	*x = ExportKeysRequest{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2645,7 @@ func (x *ExportKeysRequest) String() string {
 func (*ExportKeysRequest) ProtoMessage() {}
 
 func (x *ExportKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2658,7 @@ func (x *ExportKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportKeysRequest.ProtoReflect.Descriptor instead.
 func (*ExportKeysRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExportKeysRequest) GetFrom() uint64 {
@@ -2533,7 +2686,7 @@ type ExportKeysReply struct {
 
 func (x *ExportKeysReply) Reset() {
 	*x = ExportKeysReply{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2698,7 @@ func (x *ExportKeysReply) String() string {
 func (*ExportKeysReply) ProtoMessage() {}
 
 func (x *ExportKeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2711,7 @@ func (x *ExportKeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportKeysReply.ProtoReflect.Descriptor instead.
 func (*ExportKeysReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExportKeysReply) GetKeys() []*AccessKey {
@@ -2594,7 +2747,7 @@ type TransitionRequest struct {
 
 func (x *TransitionRequest) Reset() {
 	*x = TransitionRequest{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2759,7 @@ func (x *TransitionRequest) String() string {
 func (*TransitionRequest) ProtoMessage() {}
 
 func (x *TransitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2772,7 @@ func (x *TransitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransitionRequest.ProtoReflect.Descriptor instead.
 func (*TransitionRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TransitionRequest) GetSession() uint64 {
@@ -2659,7 +2812,7 @@ type TransitionReply struct {
 
 func (x *TransitionReply) Reset() {
 	*x = TransitionReply{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2824,7 @@ func (x *TransitionReply) String() string {
 func (*TransitionReply) ProtoMessage() {}
 
 func (x *TransitionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2837,7 @@ func (x *TransitionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransitionReply.ProtoReflect.Descriptor instead.
 func (*TransitionReply) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TransitionReply) GetErrno() uint32 {
@@ -2882,7 +3035,7 @@ const file_objects_proto_rawDesc = "" +
 	"\aPUBLISH\x10\x04\x12\r\n" +
 	"\tUNPUBLISH\x10\x05\x12\x12\n" +
 	"\x0eREMOVE_VERSION\x10\x06\x12\t\n" +
-	"\x05AMEND\x10\a\"\x96\x03\n" +
+	"\x05AMEND\x10\a\"\xc4\x03\n" +
 	"\tAccessKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2896,10 +3049,22 @@ const file_objects_proto_rawDesc = "" +
 	"\x04lost\x18\n" +
 	" \x01(\bR\x04lost\x12\x16\n" +
 	"\x06policy\x18\v \x01(\fR\x06policy\x12#\n" +
-	"\rnext_snapshot\x18\f \x01(\x04R\fnextSnapshot\x1a9\n" +
+	"\rnext_snapshot\x18\f \x01(\x04R\fnextSnapshot\x12,\n" +
+	"\x05trust\x18\r \x03(\v2\x16.dfs.meta.v1.TrustRuleR\x05trust\x1a9\n" +
 	"\vSealedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xf3\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x95\x01\n" +
+	"\tTrustRule\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
+	"\baudience\x18\x02 \x01(\tR\baudience\x12\x18\n" +
+	"\asubject\x18\x03 \x01(\tR\asubject\x12\x0e\n" +
+	"\x02ca\x18\x04 \x01(\tR\x02ca\x12\x12\n" +
+	"\x04jwks\x18\x05 \x01(\tR\x04jwks\x12\x16\n" +
+	"\x06serial\x18\x06 \x01(\x04R\x06serial\"e\n" +
+	"\x0fKeyTrustRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
+	"\x04rule\x18\x02 \x01(\v2\x16.dfs.meta.v1.TrustRuleR\x04rule\x12\x16\n" +
+	"\x06remove\x18\x03 \x01(\bR\x06remove\"\xf3\x02\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12(\n" +
@@ -2959,7 +3124,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05class\x18\x03 \x01(\tR\x05class\x12*\n" +
 	"\x04keys\x18\x04 \x03(\v2\x16.dfs.meta.v1.ListedKeyR\x04keys\"'\n" +
 	"\x0fTransitionReply\x12\x14\n" +
-	"\x05errno\x18\x01 \x01(\rR\x05errno2\x81\b\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno2\xc6\b\n" +
 	"\aObjects\x12J\n" +
 	"\n" +
 	"FindObject\x12\x1e.dfs.meta.v1.FindObjectRequest\x1a\x1c.dfs.meta.v1.FindObjectReply\x12G\n" +
@@ -2975,7 +3140,8 @@ const file_objects_proto_rawDesc = "" +
 	"\tPutBucket\x12\x1d.dfs.meta.v1.PutBucketRequest\x1a\x1b.dfs.meta.v1.PutBucketReply\x12?\n" +
 	"\aBuckets\x12\x19.dfs.meta.v1.RegistryPage\x1a\x19.dfs.meta.v1.BucketsReply\x12>\n" +
 	"\fAddAccessKey\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12>\n" +
-	"\fSetKeyPolicy\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12A\n" +
+	"\fSetKeyPolicy\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12C\n" +
+	"\vSetKeyTrust\x12\x1c.dfs.meta.v1.KeyTrustRequest\x1a\x16.dfs.meta.v1.AccessKey\x12A\n" +
 	"\x0fRemoveAccessKey\x12\x16.dfs.meta.v1.AccessKey\x1a\x16.dfs.meta.v1.AccessKey\x12E\n" +
 	"\n" +
 	"AccessKeys\x12\x19.dfs.meta.v1.RegistryPage\x1a\x1c.dfs.meta.v1.AccessKeysReply\x12P\n" +
@@ -2994,7 +3160,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_objects_proto_goTypes = []any{
 	(ObjectChange_Kind)(0),       // 0: dfs.meta.v1.ObjectChange.Kind
 	(*Actor)(nil),                // 1: dfs.meta.v1.Actor
@@ -3015,37 +3181,39 @@ var file_objects_proto_goTypes = []any{
 	(*ChangeObjectsRequest)(nil), // 16: dfs.meta.v1.ChangeObjectsRequest
 	(*ObjectChange)(nil),         // 17: dfs.meta.v1.ObjectChange
 	(*AccessKey)(nil),            // 18: dfs.meta.v1.AccessKey
-	(*Bucket)(nil),               // 19: dfs.meta.v1.Bucket
-	(*RegisteredRequest)(nil),    // 20: dfs.meta.v1.RegisteredRequest
-	(*RegisteredReply)(nil),      // 21: dfs.meta.v1.RegisteredReply
-	(*PutBucketRequest)(nil),     // 22: dfs.meta.v1.PutBucketRequest
-	(*PutBucketReply)(nil),       // 23: dfs.meta.v1.PutBucketReply
-	(*RegistryPage)(nil),         // 24: dfs.meta.v1.RegistryPage
-	(*BucketsReply)(nil),         // 25: dfs.meta.v1.BucketsReply
-	(*AccessKeysReply)(nil),      // 26: dfs.meta.v1.AccessKeysReply
-	(*ExportKeysRequest)(nil),    // 27: dfs.meta.v1.ExportKeysRequest
-	(*ExportKeysReply)(nil),      // 28: dfs.meta.v1.ExportKeysReply
-	(*TransitionRequest)(nil),    // 29: dfs.meta.v1.TransitionRequest
-	(*TransitionReply)(nil),      // 30: dfs.meta.v1.TransitionReply
-	nil,                          // 31: dfs.meta.v1.AccessKey.SealedEntry
-	nil,                          // 32: dfs.meta.v1.Bucket.SettingsEntry
-	(*Cred)(nil),                 // 33: dfs.meta.v1.Cred
-	(*Attr)(nil),                 // 34: dfs.meta.v1.Attr
-	(*Extent)(nil),               // 35: dfs.meta.v1.Extent
-	(*Commit)(nil),               // 36: dfs.meta.v1.Commit
-	(*CopyRange)(nil),            // 37: dfs.meta.v1.CopyRange
-	(*Lease)(nil),                // 38: dfs.meta.v1.Lease
-	(*ExtentsReply)(nil),         // 39: dfs.meta.v1.ExtentsReply
-	(*MutateReply)(nil),          // 40: dfs.meta.v1.MutateReply
+	(*TrustRule)(nil),            // 19: dfs.meta.v1.TrustRule
+	(*KeyTrustRequest)(nil),      // 20: dfs.meta.v1.KeyTrustRequest
+	(*Bucket)(nil),               // 21: dfs.meta.v1.Bucket
+	(*RegisteredRequest)(nil),    // 22: dfs.meta.v1.RegisteredRequest
+	(*RegisteredReply)(nil),      // 23: dfs.meta.v1.RegisteredReply
+	(*PutBucketRequest)(nil),     // 24: dfs.meta.v1.PutBucketRequest
+	(*PutBucketReply)(nil),       // 25: dfs.meta.v1.PutBucketReply
+	(*RegistryPage)(nil),         // 26: dfs.meta.v1.RegistryPage
+	(*BucketsReply)(nil),         // 27: dfs.meta.v1.BucketsReply
+	(*AccessKeysReply)(nil),      // 28: dfs.meta.v1.AccessKeysReply
+	(*ExportKeysRequest)(nil),    // 29: dfs.meta.v1.ExportKeysRequest
+	(*ExportKeysReply)(nil),      // 30: dfs.meta.v1.ExportKeysReply
+	(*TransitionRequest)(nil),    // 31: dfs.meta.v1.TransitionRequest
+	(*TransitionReply)(nil),      // 32: dfs.meta.v1.TransitionReply
+	nil,                          // 33: dfs.meta.v1.AccessKey.SealedEntry
+	nil,                          // 34: dfs.meta.v1.Bucket.SettingsEntry
+	(*Cred)(nil),                 // 35: dfs.meta.v1.Cred
+	(*Attr)(nil),                 // 36: dfs.meta.v1.Attr
+	(*Extent)(nil),               // 37: dfs.meta.v1.Extent
+	(*Commit)(nil),               // 38: dfs.meta.v1.Commit
+	(*CopyRange)(nil),            // 39: dfs.meta.v1.CopyRange
+	(*Lease)(nil),                // 40: dfs.meta.v1.Lease
+	(*ExtentsReply)(nil),         // 41: dfs.meta.v1.ExtentsReply
+	(*MutateReply)(nil),          // 42: dfs.meta.v1.MutateReply
 }
 var file_objects_proto_depIdxs = []int32{
-	33, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
+	35, // 0: dfs.meta.v1.Actor.cred:type_name -> dfs.meta.v1.Cred
 	1,  // 1: dfs.meta.v1.Scope.actor:type_name -> dfs.meta.v1.Actor
 	2,  // 2: dfs.meta.v1.FindObjectRequest.scope:type_name -> dfs.meta.v1.Scope
 	4,  // 3: dfs.meta.v1.FindObjectRequest.condition:type_name -> dfs.meta.v1.Condition
-	34, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
+	36, // 4: dfs.meta.v1.FindObjectReply.attr:type_name -> dfs.meta.v1.Attr
 	3,  // 5: dfs.meta.v1.FindObjectReply.xattrs:type_name -> dfs.meta.v1.ObjectXattr
-	35, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
+	37, // 6: dfs.meta.v1.FindObjectReply.extents:type_name -> dfs.meta.v1.Extent
 	11, // 7: dfs.meta.v1.FindObjectReply.rights:type_name -> dfs.meta.v1.OldRights
 	9,  // 8: dfs.meta.v1.FindObjectReply.lock:type_name -> dfs.meta.v1.ObjectLock
 	7,  // 9: dfs.meta.v1.FindObjectReply.about:type_name -> dfs.meta.v1.AboutBucket
@@ -3057,59 +3225,63 @@ var file_objects_proto_depIdxs = []int32{
 	17, // 15: dfs.meta.v1.ChangeObjectsRequest.changes:type_name -> dfs.meta.v1.ObjectChange
 	0,  // 16: dfs.meta.v1.ObjectChange.kind:type_name -> dfs.meta.v1.ObjectChange.Kind
 	2,  // 17: dfs.meta.v1.ObjectChange.scope:type_name -> dfs.meta.v1.Scope
-	35, // 18: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
+	37, // 18: dfs.meta.v1.ObjectChange.extents:type_name -> dfs.meta.v1.Extent
 	3,  // 19: dfs.meta.v1.ObjectChange.xattrs:type_name -> dfs.meta.v1.ObjectXattr
 	4,  // 20: dfs.meta.v1.ObjectChange.condition:type_name -> dfs.meta.v1.Condition
-	36, // 21: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
-	37, // 22: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
+	38, // 21: dfs.meta.v1.ObjectChange.chunks:type_name -> dfs.meta.v1.Commit
+	39, // 22: dfs.meta.v1.ObjectChange.copy:type_name -> dfs.meta.v1.CopyRange
 	11, // 23: dfs.meta.v1.ObjectChange.rights:type_name -> dfs.meta.v1.OldRights
 	9,  // 24: dfs.meta.v1.ObjectChange.lock:type_name -> dfs.meta.v1.ObjectLock
-	31, // 25: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
+	33, // 25: dfs.meta.v1.AccessKey.sealed:type_name -> dfs.meta.v1.AccessKey.SealedEntry
 	1,  // 26: dfs.meta.v1.AccessKey.actor:type_name -> dfs.meta.v1.Actor
-	1,  // 27: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
-	32, // 28: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
-	18, // 29: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
-	19, // 30: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
-	38, // 31: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
-	19, // 32: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
-	19, // 33: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
-	18, // 34: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
-	18, // 35: dfs.meta.v1.ExportKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
-	2,  // 36: dfs.meta.v1.TransitionRequest.scope:type_name -> dfs.meta.v1.Scope
-	15, // 37: dfs.meta.v1.TransitionRequest.keys:type_name -> dfs.meta.v1.ListedKey
-	5,  // 38: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
-	12, // 39: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
-	13, // 40: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
-	16, // 41: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
-	10, // 42: dfs.meta.v1.Objects.SetVersioning:input_type -> dfs.meta.v1.SetVersioningRequest
-	29, // 43: dfs.meta.v1.Objects.Transition:input_type -> dfs.meta.v1.TransitionRequest
-	20, // 44: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
-	22, // 45: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
-	24, // 46: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
-	18, // 47: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
-	18, // 48: dfs.meta.v1.Objects.SetKeyPolicy:input_type -> dfs.meta.v1.AccessKey
-	18, // 49: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
-	24, // 50: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
-	27, // 51: dfs.meta.v1.Objects.ExportAccessKeys:input_type -> dfs.meta.v1.ExportKeysRequest
-	6,  // 52: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
-	39, // 53: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
-	14, // 54: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
-	40, // 55: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
-	23, // 56: dfs.meta.v1.Objects.SetVersioning:output_type -> dfs.meta.v1.PutBucketReply
-	30, // 57: dfs.meta.v1.Objects.Transition:output_type -> dfs.meta.v1.TransitionReply
-	21, // 58: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
-	23, // 59: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
-	25, // 60: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
-	18, // 61: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
-	18, // 62: dfs.meta.v1.Objects.SetKeyPolicy:output_type -> dfs.meta.v1.AccessKey
-	18, // 63: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
-	26, // 64: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
-	28, // 65: dfs.meta.v1.Objects.ExportAccessKeys:output_type -> dfs.meta.v1.ExportKeysReply
-	52, // [52:66] is the sub-list for method output_type
-	38, // [38:52] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	19, // 27: dfs.meta.v1.AccessKey.trust:type_name -> dfs.meta.v1.TrustRule
+	19, // 28: dfs.meta.v1.KeyTrustRequest.rule:type_name -> dfs.meta.v1.TrustRule
+	1,  // 29: dfs.meta.v1.Bucket.owner:type_name -> dfs.meta.v1.Actor
+	34, // 30: dfs.meta.v1.Bucket.settings:type_name -> dfs.meta.v1.Bucket.SettingsEntry
+	18, // 31: dfs.meta.v1.RegisteredReply.access_key:type_name -> dfs.meta.v1.AccessKey
+	21, // 32: dfs.meta.v1.RegisteredReply.bucket:type_name -> dfs.meta.v1.Bucket
+	40, // 33: dfs.meta.v1.RegisteredReply.leases:type_name -> dfs.meta.v1.Lease
+	21, // 34: dfs.meta.v1.PutBucketRequest.bucket:type_name -> dfs.meta.v1.Bucket
+	21, // 35: dfs.meta.v1.BucketsReply.buckets:type_name -> dfs.meta.v1.Bucket
+	18, // 36: dfs.meta.v1.AccessKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
+	18, // 37: dfs.meta.v1.ExportKeysReply.keys:type_name -> dfs.meta.v1.AccessKey
+	2,  // 38: dfs.meta.v1.TransitionRequest.scope:type_name -> dfs.meta.v1.Scope
+	15, // 39: dfs.meta.v1.TransitionRequest.keys:type_name -> dfs.meta.v1.ListedKey
+	5,  // 40: dfs.meta.v1.Objects.FindObject:input_type -> dfs.meta.v1.FindObjectRequest
+	12, // 41: dfs.meta.v1.Objects.HoldObject:input_type -> dfs.meta.v1.HoldObjectRequest
+	13, // 42: dfs.meta.v1.Objects.ListKeys:input_type -> dfs.meta.v1.ListKeysRequest
+	16, // 43: dfs.meta.v1.Objects.ChangeObjects:input_type -> dfs.meta.v1.ChangeObjectsRequest
+	10, // 44: dfs.meta.v1.Objects.SetVersioning:input_type -> dfs.meta.v1.SetVersioningRequest
+	31, // 45: dfs.meta.v1.Objects.Transition:input_type -> dfs.meta.v1.TransitionRequest
+	22, // 46: dfs.meta.v1.Objects.Registered:input_type -> dfs.meta.v1.RegisteredRequest
+	24, // 47: dfs.meta.v1.Objects.PutBucket:input_type -> dfs.meta.v1.PutBucketRequest
+	26, // 48: dfs.meta.v1.Objects.Buckets:input_type -> dfs.meta.v1.RegistryPage
+	18, // 49: dfs.meta.v1.Objects.AddAccessKey:input_type -> dfs.meta.v1.AccessKey
+	18, // 50: dfs.meta.v1.Objects.SetKeyPolicy:input_type -> dfs.meta.v1.AccessKey
+	20, // 51: dfs.meta.v1.Objects.SetKeyTrust:input_type -> dfs.meta.v1.KeyTrustRequest
+	18, // 52: dfs.meta.v1.Objects.RemoveAccessKey:input_type -> dfs.meta.v1.AccessKey
+	26, // 53: dfs.meta.v1.Objects.AccessKeys:input_type -> dfs.meta.v1.RegistryPage
+	29, // 54: dfs.meta.v1.Objects.ExportAccessKeys:input_type -> dfs.meta.v1.ExportKeysRequest
+	6,  // 55: dfs.meta.v1.Objects.FindObject:output_type -> dfs.meta.v1.FindObjectReply
+	41, // 56: dfs.meta.v1.Objects.HoldObject:output_type -> dfs.meta.v1.ExtentsReply
+	14, // 57: dfs.meta.v1.Objects.ListKeys:output_type -> dfs.meta.v1.ListKeysReply
+	42, // 58: dfs.meta.v1.Objects.ChangeObjects:output_type -> dfs.meta.v1.MutateReply
+	25, // 59: dfs.meta.v1.Objects.SetVersioning:output_type -> dfs.meta.v1.PutBucketReply
+	32, // 60: dfs.meta.v1.Objects.Transition:output_type -> dfs.meta.v1.TransitionReply
+	23, // 61: dfs.meta.v1.Objects.Registered:output_type -> dfs.meta.v1.RegisteredReply
+	25, // 62: dfs.meta.v1.Objects.PutBucket:output_type -> dfs.meta.v1.PutBucketReply
+	27, // 63: dfs.meta.v1.Objects.Buckets:output_type -> dfs.meta.v1.BucketsReply
+	18, // 64: dfs.meta.v1.Objects.AddAccessKey:output_type -> dfs.meta.v1.AccessKey
+	18, // 65: dfs.meta.v1.Objects.SetKeyPolicy:output_type -> dfs.meta.v1.AccessKey
+	18, // 66: dfs.meta.v1.Objects.SetKeyTrust:output_type -> dfs.meta.v1.AccessKey
+	18, // 67: dfs.meta.v1.Objects.RemoveAccessKey:output_type -> dfs.meta.v1.AccessKey
+	28, // 68: dfs.meta.v1.Objects.AccessKeys:output_type -> dfs.meta.v1.AccessKeysReply
+	30, // 69: dfs.meta.v1.Objects.ExportAccessKeys:output_type -> dfs.meta.v1.ExportKeysReply
+	55, // [55:70] is the sub-list for method output_type
+	40, // [40:55] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -3120,14 +3292,14 @@ func file_objects_proto_init() {
 	file_meta_proto_init()
 	file_objects_proto_msgTypes[3].OneofWrappers = []any{}
 	file_objects_proto_msgTypes[4].OneofWrappers = []any{}
-	file_objects_proto_msgTypes[24].OneofWrappers = []any{}
+	file_objects_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	Objects_Buckets_FullMethodName          = "/dfs.meta.v1.Objects/Buckets"
 	Objects_AddAccessKey_FullMethodName     = "/dfs.meta.v1.Objects/AddAccessKey"
 	Objects_SetKeyPolicy_FullMethodName     = "/dfs.meta.v1.Objects/SetKeyPolicy"
+	Objects_SetKeyTrust_FullMethodName      = "/dfs.meta.v1.Objects/SetKeyTrust"
 	Objects_RemoveAccessKey_FullMethodName  = "/dfs.meta.v1.Objects/RemoveAccessKey"
 	Objects_AccessKeys_FullMethodName       = "/dfs.meta.v1.Objects/AccessKeys"
 	Objects_ExportAccessKeys_FullMethodName = "/dfs.meta.v1.Objects/ExportAccessKeys"
@@ -62,6 +63,8 @@ type ObjectsClient interface {
 	AddAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
 	// SetKeyPolicy replies when all gateways obey the policy. It needs only that and the id.
 	SetKeyPolicy(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
+	// SetKeyTrust adds or removes a trust rule, and replies when all gateways obey. The key in the reply has only its id and rules.
+	SetKeyTrust(ctx context.Context, in *KeyTrustRequest, opts ...grpc.CallOption) (*AccessKey, error)
 	// RemoveAccessKey replies when no gateway accepts the key any more. It needs only the id.
 	RemoveAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error)
 	// AccessKeys lists access keys without their secrets, in no order.
@@ -188,6 +191,16 @@ func (c *objectsClient) SetKeyPolicy(ctx context.Context, in *AccessKey, opts ..
 	return out, nil
 }
 
+func (c *objectsClient) SetKeyTrust(ctx context.Context, in *KeyTrustRequest, opts ...grpc.CallOption) (*AccessKey, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AccessKey)
+	err := c.cc.Invoke(ctx, Objects_SetKeyTrust_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *objectsClient) RemoveAccessKey(ctx context.Context, in *AccessKey, opts ...grpc.CallOption) (*AccessKey, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AccessKey)
@@ -245,6 +258,8 @@ type ObjectsServer interface {
 	AddAccessKey(context.Context, *AccessKey) (*AccessKey, error)
 	// SetKeyPolicy replies when all gateways obey the policy. It needs only that and the id.
 	SetKeyPolicy(context.Context, *AccessKey) (*AccessKey, error)
+	// SetKeyTrust adds or removes a trust rule, and replies when all gateways obey. The key in the reply has only its id and rules.
+	SetKeyTrust(context.Context, *KeyTrustRequest) (*AccessKey, error)
 	// RemoveAccessKey replies when no gateway accepts the key any more. It needs only the id.
 	RemoveAccessKey(context.Context, *AccessKey) (*AccessKey, error)
 	// AccessKeys lists access keys without their secrets, in no order.
@@ -293,6 +308,9 @@ func (UnimplementedObjectsServer) AddAccessKey(context.Context, *AccessKey) (*Ac
 }
 func (UnimplementedObjectsServer) SetKeyPolicy(context.Context, *AccessKey) (*AccessKey, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetKeyPolicy not implemented")
+}
+func (UnimplementedObjectsServer) SetKeyTrust(context.Context, *KeyTrustRequest) (*AccessKey, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetKeyTrust not implemented")
 }
 func (UnimplementedObjectsServer) RemoveAccessKey(context.Context, *AccessKey) (*AccessKey, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveAccessKey not implemented")
@@ -522,6 +540,24 @@ func _Objects_SetKeyPolicy_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Objects_SetKeyTrust_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeyTrustRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectsServer).SetKeyTrust(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Objects_SetKeyTrust_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectsServer).SetKeyTrust(ctx, req.(*KeyTrustRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Objects_RemoveAccessKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AccessKey)
 	if err := dec(in); err != nil {
@@ -626,6 +662,10 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetKeyPolicy",
 			Handler:    _Objects_SetKeyPolicy_Handler,
+		},
+		{
+			MethodName: "SetKeyTrust",
+			Handler:    _Objects_SetKeyTrust_Handler,
 		},
 		{
 			MethodName: "RemoveAccessKey",

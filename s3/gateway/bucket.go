@@ -158,8 +158,8 @@ func (r *request) createBucket() error {
 		Name: r.bucketName, Path: []byte(path.Join(string(r.caller.Actor.Path), r.bucketName)), Owner: r.caller.Actor,
 		Settings: map[string][]byte{ownerSetting: []byte(r.caller.Id), ownershipSetting: []byte(r.header("X-Amz-Object-Ownership"))},
 	}}
-	if !r.keyAllows(b, &wish{action: "s3:CreateBucket"}) {
-		return errKeyPolicy
+	if err := r.checkLimits(b, &wish{action: "s3:CreateBucket"}); err != nil {
+		return err
 	}
 	locks := strings.EqualFold(r.header(enabledHeader), "true")
 	if err := r.readFirstSettings(b); err != nil {

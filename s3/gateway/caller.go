@@ -24,6 +24,7 @@ import (
 
 	"dfs"
 	"dfs/proto/metapb"
+	"dfs/s3/session"
 )
 
 // This file checks the signature of a request, and finds the access key that has signed it.
@@ -65,24 +66,27 @@ type claim struct {
 
 // DeriveSigningKey implements auth.SigningKeyProvider.
 func (c *claim) DeriveSigningKey(id, token, day, region, _ string) (_ []byte, none auth.Account, err error) {
-	if token != "" {
+	if token != "" && !strings.HasPrefix(id, session.IDPrefix) {
 		return nil, none, auth.ErrInvalidSessionToken
 	}
-	if c.key, err = c.r.accessKey(id); c.key == nil {
+	var secret string
+	if c.key, secret, err = c.r.credentials(id, token); c.key == nil {
 		return nil, none, cmp.Or(err, auth.ErrNoSuchUser)
 	}
-	return c.r.signingKey(c.key.Secret, day, region), none, nil
+	return c.r.signingKey(secret, day, region), none, nil
 }
 
 // signingKey returns the key with which version 4 signs on a day.
 func (g *Gateway) signingKey(secret, day, region string) []byte {
-	return g.signingKeys.get(day+"/"+region+"/"+secret, func() []byte {
-		key := []byte("AWS4" + secret)
-		for _, part := range []string{day, region, "s3", "aws4_request"} {
-			key = mac(sha256.New, key, part)
-		}
-		return key
-	})
+	return g.signingKeys.get(day+"/"+region+"/"+secret, func() []byte { return deriveKey(secret, day, region, "s3") })
+}
+
+func deriveKey(secret, day, region, service string) []byte {
+	key := []byte("AWS4" + secret)
+	for _, part := range []string{day, region, service, "aws4_request"} {
+		key = mac(sha256.New, key, part)
+	}
+	return key
 }
 
 // identify checks the signature of a request, if it has one.
@@ -90,6 +94,8 @@ func (r *request) identify() error {
 	switch header := r.header("Authorization"); {
 	case r.http.IsOptions(): // a browser sends it to the URL that was signed for another method
 		return nil
+	case r.operation == stsCall:
+		return r.identifyForSTS()
 	case r.http.IsPost() && r.operation.has(objectBody):
 		return r.readForm()
 	case strings.HasPrefix(header, version2+" ") || r.asks("AWSAccessKeyId"):
@@ -156,7 +162,7 @@ func (r *request) liftParameters() {
 	}
 }
 
-var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tagging", "x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-copy-source-server-side-encryption", "x-amz-object-lock-"}
+var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tagging", "x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-copy-source-server-side-encryption", "x-amz-object-lock-", "x-amz-security-token"}
 
 func (r *request) checkVersion4() error {
 	c := &claim{r: r}
@@ -249,11 +255,11 @@ func mac(kind func() hash.Hash, key []byte, text string) []byte {
 
 // checkSignature admits a key whose secret gives a text this signature.
 func (r *request) checkSignature(id, version, given, text string, sign func(secret, text string) string) error {
-	k, err := r.accessKey(id)
+	k, secret, err := r.credentials(id, r.header(tokenHeader))
 	if k == nil {
 		return cmp.Or(err, error(s3err.GetInvalidAccessKeyIdErr(id)))
 	}
-	if !hmac.Equal([]byte(given), []byte(sign(k.Secret, text))) {
+	if !hmac.Equal([]byte(given), []byte(sign(secret, text))) {
 		return s3err.GetSignatureDoesNotMatchErr(id, text, given, utils.HexBytes(text), "", "")
 	}
 	r.admit(k, version)

@@ -29,6 +29,7 @@ import (
 	"dfs/object"
 	"dfs/object/policy"
 	"dfs/proto/metapb"
+	"dfs/s3/issuer"
 	"dfs/s3/lifecycle"
 )
 
@@ -57,6 +58,8 @@ type Config struct {
 	Origins []string
 	// TrimSlashes drops the slashes at the beginning of keys, as MinIO does.
 	TrimSlashes bool
+	// Kubernetes has the public keys for trust rules that name it as their issuer.
+	Kubernetes issuer.Kubernetes
 	// Day is the length of a day in lifecycle rules, for tests. 0: 24 hours.
 	Day      time.Duration
 	Logger   *slog.Logger
@@ -83,6 +86,9 @@ type Gateway struct {
 	lifecycles  memo[*metapb.Bucket, *lifecycle.Config]
 	signingKeys memo[string, []byte]
 
+	issuers         *issuer.Verifier
+	sessionPolicies memo[string, policy.Policy]
+
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     wait.Group
@@ -102,6 +108,7 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 	}
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	g.store = objects.Start(cfg.Client)
+	g.issuers = issuer.New(issuer.Config{Kubernetes: cfg.Kubernetes, Logger: cfg.Logger})
 	g.metrics = newMetrics(g)
 	var listener net.Listener = pacedListener{cfg.Listener, g.ctx}
 	if cfg.TLS != nil {

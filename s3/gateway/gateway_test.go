@@ -99,7 +99,7 @@ func sdk(c *s3client.Client) *s3.Client {
 		BaseEndpoint: &c.URL, Region: object.Region, UsePathStyle: true, HTTPClient: c.HTTP,
 		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenSupported, ResponseChecksumValidation: aws.ResponseChecksumValidationWhenSupported,
 		Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
-			return aws.Credentials{AccessKeyID: c.ID, SecretAccessKey: c.Secret}, nil
+			return aws.Credentials{AccessKeyID: c.ID, SecretAccessKey: c.Secret, SessionToken: c.Token}, nil
 		}),
 	})
 }

@@ -145,7 +145,9 @@ var (
 // route finds the operation of a request.
 func (r *request) route() (*operation, error) {
 	method, names, topic := string(r.http.Method()), "object", ""
-	if r.bucketName == "" {
+	if r.bucketName == "" && r.isSTS() {
+		return stsCall, nil
+	} else if r.bucketName == "" {
 		names = "service"
 	} else if r.key == "" || r.http.IsOptions() {
 		names = "bucket"

@@ -59,24 +59,43 @@ func (g *Gateway) limitsOf(k *metapb.AccessKey) (policy.Policy, error) {
 	return parsed, nil
 }
 
-// keyAllows asks the policy of the caller's key. A snapshot needs the right under both names.
-func (r *request) keyAllows(b *bucket, w *wish) bool {
-	if r.limits != nil && w.action == "s3:ListBucketVersions" && r.ask(r.limits, b, w) == policy.Silent { // as in MinIO
+// keyAllows asks the policy of the caller's key, and that of its temporary credentials.
+func (r *request) keyAllows(b *bucket, w *wish) bool { return r.checkLimits(b, w) == nil }
+
+// checkLimits is keyAllows with the reason.
+func (r *request) checkLimits(b *bucket, w *wish) error {
+	switch {
+	case !r.sessionCovers(w.action):
+		return errSessionScope
+	case !r.allowedBy(r.limits, b, w):
+		return errKeyPolicy
+	case !r.allowedBy(r.sessionLimits, b, w):
+		return errSessionPolicy
+	}
+	return nil
+}
+
+// allowedBy asks a policy that limits the caller. A snapshot needs the right under both names.
+func (r *request) allowedBy(limits policy.Policy, b *bucket, w *wish) bool {
+	if limits == nil {
+		return true
+	}
+	if w.action == "s3:ListBucketVersions" && r.ask(limits, b, w) == policy.Silent { // as in MinIO
 		w = &wish{action: "s3:ListBucket", prefix: w.prefix}
 	}
-	if r.limits != nil && w.action == "s3:PutObjectTagging" && r.operation.action == "s3:PutObject" &&
-		r.ask(r.limits, b, w) == policy.Silent && !r.limits.Covers(r.question(b, w)) { // likewise, unless an Allow limits the tags
+	if w.action == "s3:PutObjectTagging" && r.operation.action == "s3:PutObject" &&
+		r.ask(limits, b, w) == policy.Silent && !limits.Covers(r.question(b, w)) { // likewise, unless an Allow limits the tags
 		w = &wish{action: "s3:PutObject", key: w.key}
 	}
-	if r.limits != nil && b.snapshot != "" && w.key != "" {
+	if b.snapshot != "" && w.key != "" {
 		w = new(*w)
 		w.oldTags = true
 	}
-	if allows := r.limits == nil || r.ask(r.limits, b, w) == policy.Allow; !allows || r.limits == nil || b.snapshot == "" {
+	if allows := r.ask(limits, b, w) == policy.Allow; !allows || b.snapshot == "" {
 		return allows
 	}
 	name := b.entry.Name + object.SnapshotMark + strings.Trim(b.snapshot, "-.") // as the leader finds it
-	return r.keyAllows(&bucket{entry: &metapb.Bucket{Name: name}, spelt: true}, w)
+	return r.allowedBy(limits, &bucket{entry: &metapb.Bucket{Name: name}, spelt: true}, w)
 }
 
 // keyLists reports whether the policy of the caller's key lets it know of a bucket.

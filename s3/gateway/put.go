@@ -62,8 +62,10 @@ func (r *request) receive(b objects.Bucket, t *objects.Target, body io.Reader, e
 // condition returns the condition of a write.
 func (r *request) condition() object.Condition {
 	c := object.Condition{Match: unquoted(r.header("If-Match")), NoneMatch: unquoted(r.header("If-None-Match"))}
-	if r.limits != nil && r.limits.DeniesByName(r.question(r.bucket, &wish{action: policy.Replace, key: r.key})) {
-		c.NoneMatch, c.OnlyAdds = object.Any, true
+	for _, limits := range [...]policy.Policy{r.limits, r.sessionLimits} {
+		if limits != nil && limits.DeniesByName(r.question(r.bucket, &wish{action: policy.Replace, key: r.key})) {
+			c.NoneMatch, c.OnlyAdds = object.Any, true
+		}
 	}
 	return c
 }

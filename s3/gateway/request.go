@@ -25,6 +25,7 @@ import (
 	"dfs/object"
 	"dfs/object/policy"
 	"dfs/proto/metapb"
+	"dfs/s3/session"
 )
 
 // request is one request, until the last byte of its answer.
@@ -46,6 +47,8 @@ type request struct {
 	caller          *metapb.AccessKey  // nil: anonymous
 	signature       string             // its version, as policies name it
 	limits          policy.Policy      // of the caller's key; nil: none
+	session         *session.Session   // nil: the caller has no temporary credentials
+	sessionLimits   policy.Policy      // of those; nil: none
 	bucket          *bucket            // nil: the operation needs none
 
 	op       activity.Operation
@@ -81,6 +84,9 @@ func (g *Gateway) serve(c *fasthttp.RequestCtx) {
 	if err = r.failure(err); err != nil {
 		refused := err.(s3err.S3Error)
 		r.code, r.op.Errno, response = refused.BaseError().Code, cmp.Or(r.op.Errno, errnoOf(refused.StatusCode())), &controllers.Response{}
+		if r.operation == stsCall {
+			err = stsError{refused}
+		}
 	} else if r.document != nil {
 		response.Data = nil
 	}

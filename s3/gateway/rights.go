@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/versity/versitygw/auth"
 	"github.com/versity/versitygw/backend"
@@ -93,6 +94,8 @@ func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	switch {
 	case owner != "" && owner != b.ownerID():
 		return nil, errDenied
+	case b.snapshot != "" && r.session != nil:
+		return nil, errSessionScope
 	case b.snapshot != "" && (!b.member || b.entry.Settings[policySetting] != nil && !r.rules(b)): // a denied file may have had another key then
 		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only keys that can change that may.")
 	case r.asks("policy") && r.mends(b):
@@ -160,8 +163,12 @@ func (r *request) authorize() (err error) {
 		return err
 	}
 	switch {
+	case op == stsCall: // it changes nothing
+		return nil
 	case r.caller == nil && op.has(signed):
 		return errDenied
+	case op.action != "" && !r.sessionCovers(op.action):
+		return errSessionScope
 	case changes && r.caller.GetReadOnly():
 		return denied("This key is read-only.")
 	case changes && r.cfg.Client.Restrictions()&dfs.ReadOnly != 0: // else a PUT would wait for chunk servers that refuse it
@@ -239,7 +246,7 @@ func (r *request) wish() wish {
 func (r *request) may(b *bucket, w wish) error {
 	switch effect := r.decide(b, &w); {
 	case effect == policy.Deny && !r.keyAllows(b, &w):
-		return errKeyPolicy
+		return r.checkLimits(b, &w)
 	case effect == policy.Deny && r.caller != nil:
 		return s3err.GetExplicitDenyAccessErr(r.caller.Id, w.action, auth.ResourceArnPrefix+w.resource(b), "a resource-based policy")
 	case effect == policy.Deny:
@@ -289,13 +296,19 @@ func (r *request) followKey() bool {
 	return moved
 }
 
-// freshKey reads the caller's key again. It fails if the request was admitted by another secret or policy.
+// freshKey reads the caller's key again. It fails if the request was admitted by another secret or policy, or by
+// temporary credentials that have ended.
 func (r *request) freshKey() (*metapb.AccessKey, error) {
 	k, err := r.accessKey(r.caller.Id)
 	if k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
 		return nil, cmp.Or(err, denied("The key has ended during this request."))
 	} else if !bytes.Equal(k.Policy, r.caller.Policy) {
 		return nil, denied("The policy of the key has changed during this request.")
+	}
+	if r.session != nil {
+		if err := r.session.Check(k, time.Now()); err != nil {
+			return nil, sessionRefusal(err)
+		}
 	}
 	return k, nil
 }

@@ -28,7 +28,7 @@ func (r *request) withUploadHeaders(list []object.Xattr) []object.Xattr {
 // recallUpload reads the headers and tags of the upload that a request continues, if a policy may ask for them.
 func (r *request) recallUpload() error {
 	b, id := r.bucket, r.parameter("uploadId")
-	if r.operation.action != "s3:PutObject" || !object.IsUploadID(id) || !b.policy.HasConditions() && !r.limits.HasConditions() {
+	if r.operation.action != "s3:PutObject" || !object.IsUploadID(id) || !b.policy.HasConditions() && !r.limits.HasConditions() && !r.sessionLimits.HasConditions() {
 		return nil
 	}
 	o, err := b.Uploads().Find(r.ctx, b.upload(r.key, id).Record(), false)

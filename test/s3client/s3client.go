@@ -3,8 +3,10 @@ package s3client
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/xml"
 	"fmt"
 	"io"
 	"maps"
@@ -18,12 +20,13 @@ import (
 // Client is a key for one server.
 type Client struct {
 	URL, ID, Secret string // without an ID, requests have no signature
+	Token           string // of temporary credentials
 	HTTP            *http.Client
 }
 
 // New returns a client that uses no proxy.
 func New(url, id, secret string) *Client {
-	return &Client{url, id, secret, &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true}}}
+	return &Client{URL: url, ID: id, Secret: secret, HTTP: &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true}}}
 }
 
 // Escape returns a key as a part of a target.
@@ -33,12 +36,19 @@ func Escape(key string) string {
 
 // Request returns a signed request. target is BUCKET/KEY?QUERY, and headers are names and values in turn.
 func (c *Client) Request(method, target string, body []byte, headers ...string) (*http.Request, error) {
+	return c.request("s3", method, target, body, headers...)
+}
+
+func (c *Client) request(service, method, target string, body []byte, headers ...string) (*http.Request, error) {
 	req, err := http.NewRequest(method, c.URL+"/"+target, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now().UTC().Format("20060102T150405Z")
 	signed := map[string]string{"host": req.Host, "x-amz-date": now, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
+	if c.Token != "" {
+		signed["x-amz-security-token"] = c.Token
+	}
 	for pair := range slices.Chunk(headers, 2) {
 		signed[strings.ToLower(pair[0])] = pair[1]
 	}
@@ -48,7 +58,7 @@ func (c *Client) Request(method, target string, body []byte, headers ...string) 
 		req.Header.Set(name, signed[name])
 		text += name + ":" + signed[name] + "\n"
 	}
-	list, scope := strings.Join(names, ";"), now[:8]+"/us-east-1/s3/aws4_request"
+	list, scope := strings.Join(names, ";"), now[:8]+"/us-east-1/"+service+"/aws4_request"
 	text = fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", now, scope, sha256.Sum256([]byte(text+"\n"+list+"\n"+signed["x-amz-content-sha256"])))
 	sum := []byte("AWS4" + c.Secret)
 	for _, part := range append(strings.Split(scope, "/"), text) {
@@ -79,6 +89,29 @@ func (c *Client) Do(w io.Writer, method, target string, body []byte, headers ...
 	}
 	_, err = io.Copy(w, reply.Body)
 	return reply.Header, err
+}
+
+// AssumeRole returns a client with temporary credentials, which a policy limits.
+func (c *Client) AssumeRole(policy string) (*Client, error) {
+	req, err := c.request("sts", http.MethodPost, "?Action=AssumeRole&Policy="+url.QueryEscape(policy), nil, "X-Amz-Content-Sha256", fmt.Sprintf("%x", sha256.Sum256(nil)))
+	if err != nil {
+		return nil, err
+	}
+	reply, err := c.HTTP.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer reply.Body.Close()
+	var answer struct {
+		ID      string `xml:"AssumeRoleResult>Credentials>AccessKeyId"`
+		Secret  string `xml:"AssumeRoleResult>Credentials>SecretAccessKey"`
+		Token   string `xml:"AssumeRoleResult>Credentials>SessionToken"`
+		Refusal string `xml:"Error>Message"`
+	}
+	if err := xml.NewDecoder(reply.Body).Decode(&answer); err != nil || answer.Token == "" {
+		return nil, cmp.Or(err, fmt.Errorf("AssumeRole: %s %s", reply.Status, answer.Refusal))
+	}
+	return &Client{URL: c.URL, ID: answer.ID, Secret: answer.Secret, Token: answer.Token, HTTP: c.HTTP}, nil
 }
 
 // Put makes an object or a bucket.

@@ -126,6 +126,8 @@ var importers = map[string]string{
 	"github.com/aws/aws-sdk-go-v2":           "s3/gateway",
 	"github.com/gofiber/fiber":               "s3/gateway",
 	"github.com/valyala/fasthttp":            "s3/gateway",
+	"github.com/coreos/go-oidc":              "s3/issuer",
+	"github.com/go-jose/go-jose":             "s3/issuer",
 	"github.com/minio/crc64nvme":             "s3/gateway",
 	"github.com/minio/minio-go":              "mirror/store mirror/ingest",
 	"pgregory.net/rapid":                     "", // tests only

@@ -28,6 +28,8 @@ import (
 // nameForm leaves the length out: a counted repeat of these classes would add milliseconds to the start of each program.
 var nameForm = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+-]*$`)
 
+var errNoKey = status.Error(codes.NotFound, "there is no such key: see 'dfs s3 key list'")
+
 // secretOf returns the secret of a stored key; empty if another authority has sealed it. The authority may be nil.
 func secretOf(k *metapb.AccessKey, a *auth.Authority) string {
 	if k.Secret != "" || a == nil {
@@ -83,7 +85,7 @@ func (s *Service) AddAccessKey(ctx context.Context, k *metapb.AccessKey) (*metap
 	if k.Actor.Folder = 0; l.allows(format.FollowedFolders) {
 		k.Actor.Folder = max(k.Folder, uint64(dfs.RootIno))
 	}
-	k.Actor.Path, k.Folder, k.Made = []byte(home), 0, l.group.Now().Sec
+	k.Actor.Path, k.Folder, k.Made, k.Trust = []byte(home), 0, l.group.Now().Sec, nil
 	for isRevoked(l.group, k) { // the id was added and removed in this second
 		k.Made++
 	}
@@ -172,9 +174,12 @@ func (s *Service) SetKeyPolicy(ctx context.Context, req *metapb.AccessKey) (*met
 	err = l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
 		e, err := entryOf(v, meta.AccessKeyTable, req.Id, k)
 		if err != nil || k.Id != req.Id {
-			return nil, cmp.Or(err, status.Error(codes.NotFound, "there is no such key: see 'dfs s3 key list'"))
+			return nil, cmp.Or(err, errNoKey)
 		}
 		k.Policy = req.Policy
+		if err := checkRulesFit(k); err != nil {
+			return nil, err
+		}
 		return revised(e, k)
 	})
 	l.term.Audit(ctx, err, "S3 key %s (%.128q): a policy of %d bytes", k.Name, req.Id, len(req.Policy))

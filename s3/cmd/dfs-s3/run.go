@@ -25,6 +25,7 @@ import (
 	"dfs/proto/metapb"
 	"dfs/rpc"
 	"dfs/s3/gateway"
+	"dfs/s3/issuer"
 )
 
 // Bounds of memory.
@@ -64,7 +65,7 @@ func (o *options) run(ctx context.Context) (err error) {
 		return fmt.Errorf("a gateway needs masters of this version, and a token of 'dfs auth token --role s3': %w", err)
 	}
 	registry := adminhttp.NewRegistry()
-	o.gateway.Client, o.gateway.Registry = c, registry
+	o.gateway.Client, o.gateway.Registry, o.gateway.Kubernetes = c, registry, issuer.InCluster()
 	g := gateway.Start(ctx, o.gateway)
 	defer func() { err = errors.Join(err, g.Close()) }()
 	if o.adminListen != "" {
