@@ -122,7 +122,7 @@ template:
     {{- with $values.affinity }}
     affinity: {{ toJson . }}
     {{- end }}
-    {{- if has $component (list "keeper" "s3" "mirror" "guard") }}
+    {{- if has $component (list "keeper" "mirror" "guard") }}
     automountServiceAccountToken: false
     {{- else }}
     serviceAccountName: {{ $.Release.Name }}-{{ $component }}

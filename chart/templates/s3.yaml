@@ -10,6 +10,11 @@ data:
   masters: {{ printf "%s@%s" (trim $s3.token | splitList "@" | first) (include "dfs.masters" .) | b64enc }}
 ---
 {{- end }}
+# This account has no role. With its token, a gateway reads the public keys by which it checks the tokens of other pods.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}

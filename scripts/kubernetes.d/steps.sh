@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
 # What must hold. The step NAME is the function step_NAME, here or in pool.sh and changes.sh.
 
-steps=(values install manual modes size snapshots folder retained parameters users names s3 fencing handover both dead postgres upgrade
+steps=(values install manual modes size snapshots folder retained parameters users names s3 token fencing handover both dead postgres upgrade
   drain pool expiry second-fault existing reinstall clean recover gitops released)
 
 run_steps() {
@@ -259,6 +259,41 @@ step_s3() {
   expect 'the object' "$("${s3[@]}" "$AWS_ENDPOINT_URL/pages/index")" 'from a pod'
   admin s3 bucket remove pages >/dev/null && admin s3 key remove test >/dev/null
   clear_away
+}
+
+# The manual's pod has no secret. It runs the node's curl in the place of an SDK; scripts/s3-test runs those.
+step_token() {
+  local role url account login
+  rolled_out storage deployment/dfs-s3
+  { claim lake ReadWriteMany 1Gi && pod a node-1 lake; } | apply
+  running a
+  within a 'mkdir /lake/b && echo from a volume >/lake/b/k'
+  admin s3 key add etl --user 0 --path "$(folder_of lake)" >/dev/null 2>&1
+  admin s3 bucket add lake "$(folder_of lake)/b" >/dev/null
+  role=$(admin s3 key trust etl --issuer kubernetes --audience dfs --subject system:serviceaccount:default:loader -o json 2>/dev/null | jq -r .role_arn)
+  url=http://$(field --namespace storage pods --selector app.kubernetes.io/component=s3 '.items[0].status.podIP'):7600
+  for account in loader stranger; do
+    kubectl create serviceaccount $account --dry-run=client --output json | apply
+    pod $account node-2 '' "$(with_folders /usr) | .serviceAccountName = \"$account\" |"'
+      .volumes += [{name: "token", projected: {sources: [{serviceAccountToken: {audience: "dfs", path: "token"}}]}}] |
+      .containers[0].volumeMounts += [{name: "token", mountPath: "/var/run/dfs"}]' | apply
+  done
+  running loader stranger
+  login="/usr/bin/curl -sS -d Action=AssumeRoleWithWebIdentity -d RoleArn=$role -d RoleSessionName=pod --data-urlencode WebIdentityToken@/var/run/dfs/token $url"
+  says 'AccessDenied.*default:stranger' within stranger "$login"
+  says SessionToken within loader "$login >/tmp/answer; cat /tmp/answer"
+  # shellcheck disable=SC2016 # for the pod's shell
+  local signed='of() { sed -n "s,.*<$1>\(.*\)</$1>.*,\1,p" /tmp/answer; }
+    /usr/bin/curl -sS --aws-sigv4 aws:amz:us-east-1:s3 --user "$(of AccessKeyId):$(of SecretAccessKey)" \
+      --header "x-amz-security-token: $(of SessionToken)" --header "x-amz-content-sha256: UNSIGNED-PAYLOAD"'
+  expect 'the object' "$(within loader "$signed $url/lake/k")" 'from a volume'
+  within loader "$signed --fail --upload-file /etc/passwd $url/lake/put"
+  within a 'cmp /etc/passwd /lake/b/put'
+  admin s3 key trust etl --remove --issuer kubernetes >/dev/null
+  says InvalidToken within loader "$signed $url/lake/k"
+  admin s3 bucket remove lake >/dev/null && admin s3 key remove etl >/dev/null
+  clear_away
+  gone serviceaccount loader stranger
 }
 
 # The old node's kubelet hangs, while its pod and its plugin go on. That is worse than a node that is off or cut off.
