@@ -42,12 +42,13 @@ type workload struct {
 }
 
 var (
-	data      = make([]byte, largeBytes)
+	data     = make([]byte, largeBytes)
+	smallGet = workload{"GET of 4 KiB, 8 callers (1/s)", 8, math.MaxInt64, 1, func(c *s3client.Client, n int64) error {
+		return get(c, fmt.Sprint("bench/small/", n%smallKeys), smallBytes)
+	}}
 	workloads = []workload{
 		{"PUT of 4 KiB, 8 callers (1/s)", 8, 20_000, 1, func(c *s3client.Client, _ int64) error { return c.Put("bench/new/"+rand.Text(), data[:smallBytes]) }},
-		{"GET of 4 KiB, 8 callers (1/s)", 8, math.MaxInt64, 1, func(c *s3client.Client, n int64) error {
-			return get(c, fmt.Sprint("bench/small/", n%smallKeys), smallBytes)
-		}},
+		smallGet,
 		{"listing of 400 keys (1/s)", 1, math.MaxInt64, 1, list},
 		{"PUT of 16 MiB, 2 callers (MiB/s)", 2, 8, largeBytes >> 20, func(c *s3client.Client, n int64) error { return c.Put(fmt.Sprint("bench/large/", n%largeKeys), data) }},
 		{"GET of 16 MiB, 2 callers (MiB/s)", 2, math.MaxInt64, largeBytes >> 20, func(c *s3client.Client, n int64) error {
@@ -184,7 +185,33 @@ func run(args []string, rounds int, span time.Duration) error {
 	if servers[0].name != "dfs" {
 		return nil
 	}
-	return compareVersions(servers[0], rounds, span)
+	return cmp.Or(compareVersions(servers[0], rounds, span), compareCredentials(servers[0], rounds, span))
+}
+
+// compareCredentials measures the cheapest request with a key and with its temporary credentials. The difference is small,
+// so the turns are short and many, and each side goes first in half of them.
+func compareCredentials(s server, rounds int, span time.Duration) error {
+	const turns = 20 // in a round
+	limited, err := s.AssumeRole(`{"Statement":[{"Effect":"Allow","Action":["s3:GetObject","s3:PutObject"],"Resource":"arn:aws:s3:::bench/small/*"},
+		{"Effect":"Allow","Action":"s3:ListBucket","Resource":"arn:aws:s3:::bench","Condition":{"StringLike":{"s3:prefix":"small/*"}}}]}`)
+	if err != nil {
+		return err
+	}
+	sides, results := [2]server{s, {limited, s.name, s.pids}}, [2]result{}
+	var ratios []float64
+	for turn := range rounds * turns {
+		for _, i := range []int{turn % 2, 1 - turn%2} {
+			if err := results[i].measure(smallGet, sides[i], span/10); err != nil {
+				return err
+			}
+		}
+		ratios = append(ratios, results[1].rates[turn]/results[0].rates[turn])
+	}
+	slices.Sort(ratios)
+	each := func(r result) float64 { return float64(r.busy.Microseconds()) / float64(max(r.requests, 1)) }
+	fmt.Printf("With temporary credentials and their policy, small GETs have %.2f of the rate (quartiles %.2f and %.2f), and take %.1f µs against %.1f µs.\n",
+		ratios[len(ratios)/2], ratios[len(ratios)/4], ratios[len(ratios)*3/4], each(results[1]), each(results[0]))
+	return nil
 }
 
 // compareVersions measures small PUTs in turns, into a bucket without versions and one with them.
