@@ -164,7 +164,8 @@ func randomKey(name string) *metapb.AccessKey {
 // s3Variables returns the lines of a shell that give a key to S3 clients.
 func s3Variables(ctx context.Context, endpoint string, k *metapb.AccessKey) string {
 	region, _ := probeGateway(ctx, endpoint) // the usual one is right for most gateways
-	lines := fmt.Sprintf("export AWS_REGION=%s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", region, k.Id, shellWord(k.Secret))
+	// boto3 reads only the second name of the region, and cannot sign a call of STS without one.
+	lines := fmt.Sprintf("export AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[1]s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", region, k.Id, shellWord(k.Secret))
 	if endpoint != "" {
 		lines = "export AWS_ENDPOINT_URL=" + endpoint + "\n" + lines
 	}

@@ -106,8 +106,9 @@ duration_seconds = {SECONDS}
 os.environ.update(AWS_CONFIG_FILE="config", AWS_PROFILE="job")
 outlasts_its_credentials("role")
 
-# From here on, no secret is left.
-del os.environ["AWS_CONFIG_FILE"], os.environ["AWS_PROFILE"]
+# From here on, no secret is left: only the variables that 'dfs s3 key trust' prints.
+for name in "AWS_CONFIG_FILE", "AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION":
+    del os.environ[name]
 os.environ.update(AWS_ROLE_ARN=ROLE, AWS_WEB_IDENTITY_TOKEN_FILE="token")
 write_token()
 refuses("AccessDenied", boto3.Session())
