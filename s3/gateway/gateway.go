@@ -86,8 +86,8 @@ type Gateway struct {
 	lifecycles  memo[*metapb.Bucket, *lifecycle.Config]
 	signingKeys memo[string, []byte]
 
-	issuers         *issuer.Verifier
-	sessionPolicies memo[string, policy.Policy]
+	issuers *issuer.Verifier
+	tokens  memo[string, *provenToken]
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -108,6 +108,7 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 	}
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	g.store = objects.Start(cfg.Client)
+	g.tokens.most, g.signingKeys.most = sessionsKept, sessionsKept
 	g.issuers = issuer.New(issuer.Config{Kubernetes: cfg.Kubernetes, Logger: cfg.Logger})
 	g.metrics = newMetrics(g)
 	var listener net.Listener = pacedListener{cfg.Listener, g.ctx}

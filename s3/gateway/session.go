@@ -18,6 +18,9 @@ import (
 
 const tokenHeader = "X-Amz-Security-Token"
 
+// sessionsKept is how many temporary credentials can be in use before requests begin to check them anew.
+const sessionsKept = 2048
+
 // sessionActions are all that temporary credentials can allow. A setting or an ACL would outlast them, and the key that has made
 // a bucket may change its policy whatever that says.
 var sessionActions = strings.Fields(`s3:GetObject s3:PutObject s3:DeleteObject s3:GetObjectAttributes
@@ -37,30 +40,52 @@ func (r *request) credentials(id, token string) (_ *metapb.AccessKey, secret str
 		k, err := r.accessKey(id)
 		return k, k.GetSecret(), err
 	}
-	s, err := session.Parse(token)
-	if err != nil || s.ID != id {
+	t, err := r.prove(token)
+	if err != nil {
+		return nil, "", err
+	} else if t.ID != id {
 		return nil, "", sessionRefusal(session.ErrInvalid)
+	} else if err := t.Check(t.key, time.Now()); err != nil {
+		return nil, "", sessionRefusal(err)
+	}
+	r.session, r.sessionLimits = t.Session, t.limits
+	return t.key, t.secret, nil
+}
+
+// provenToken is a token whose MAC is right. It never changes.
+type provenToken struct {
+	*session.Session
+	key    *metapb.AccessKey // a changed key is another message
+	secret string
+	limits policy.Policy // nil: none
+}
+
+// prove checks that a key which is valid now has issued a token. Only such tokens are kept, so strangers cannot push them out.
+func (r *request) prove(token string) (_ *provenToken, err error) {
+	var s *session.Session
+	known := r.tokens.find(token)
+	if known != nil {
+		s = known.Session
+	} else if s, err = session.Parse(token); err != nil {
+		return nil, sessionRefusal(err)
 	}
 	k, err := r.accessKey(s.Key)
 	if k == nil {
-		return nil, "", cmp.Or(err, sessionRefusal(session.ErrInvalid))
+		return nil, cmp.Or(err, sessionRefusal(session.ErrInvalid))
+	} else if known != nil && known.key == k {
+		return known, nil
 	}
-	if secret, err = session.Secret(k, token); err == nil {
-		err = s.Check(k, time.Now())
+	t := &provenToken{Session: s, key: k}
+	if t.secret, err = session.Secret(k, token); err != nil {
+		return nil, sessionRefusal(err)
 	}
-	if err != nil {
-		return nil, "", sessionRefusal(err)
+	if s.Policy != "" {
+		if t.limits, err = policy.ParseForKey([]byte(s.Policy)); err != nil {
+			return nil, denied("This gateway cannot read the policy of the temporary credentials: upgrade it.")
+		}
 	}
-	if r.session = s; s.Policy != "" {
-		r.sessionLimits = r.sessionPolicies.get(s.Policy, func() policy.Policy {
-			p, err := policy.ParseForKey([]byte(s.Policy))
-			if err != nil { // a newer gateway has issued it
-				return policy.Policy{} // which allows nothing
-			}
-			return p
-		})
-	}
-	return k, secret, nil
+	r.tokens.put(strings.Clone(token), t)
+	return t, nil
 }
 
 // sessionRefusal has S3's codes, by which SDKs know that they need new credentials.
