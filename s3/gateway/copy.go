@@ -26,11 +26,17 @@ type original struct {
 	key    string
 }
 
+// versionMark stands between the key and the version in the source of a copy.
+const versionMark = "?versionId="
+
 // original finds the source of a copy, and checks its conditions.
 func (r *request) original(header, owner string) (o original, err error) {
 	name, key, version, err := backend.ParseCopySource(header)
 	if err != nil {
 		return o, err
+	}
+	if i := strings.LastIndex(version, versionMark); i >= 0 { // the library has cut at a mark within the key
+		key, version = key+versionMark+version[:i], version[i+len(versionMark):]
 	}
 	if o.bucket, err = r.enter(name, owner); err != nil {
 		return o, err
@@ -86,7 +92,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if err != nil {
 			return err
 		}
-		same, byID := from.bucket.name == b.name && from.key == *in.Key, strings.Contains(*in.CopySource, "?versionId=")
+		same, byID := from.bucket.name == b.name && from.key == *in.Key, strings.Contains(*in.CopySource, versionMark)
 		var home dfs.Layout
 		if same && r.header("X-Amz-Storage-Class") == object.Standard {
 			if home, err = r.homeOf(from); err != nil {
