@@ -30,7 +30,8 @@ const acceptPause = 100 * time.Millisecond
 // pacedListener accepts paced connections, which end with ctx.
 type pacedListener struct {
 	net.Listener
-	ctx context.Context
+	ctx     context.Context
+	browser bool // it is the port of the page for buckets
 }
 
 func (l pacedListener) Accept() (net.Conn, error) {
@@ -41,7 +42,7 @@ func (l pacedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &paced{Conn: c, socket: socket.Brief(c), left: patience, stop: context.AfterFunc(l.ctx, func() { _ = c.Close() })}, nil
+	return &paced{Conn: c, socket: socket.Brief(c), left: patience, browser: l.browser, stop: context.AfterFunc(l.ctx, func() { _ = c.Close() })}, nil
 }
 
 // paced is a connection that ends slow bodies in both directions. One goroutine reads and writes it.
@@ -50,6 +51,7 @@ type paced struct {
 	socket  io.ReadWriter
 	stop    func() bool
 	left    time.Duration
+	browser bool // see pacedListener
 	inBody  bool
 	allowed int64     // bytes of the body that may be read
 	until   time.Time // of a deadline that was set during the body

@@ -50,6 +50,10 @@ type Config struct {
 	TLS      *tls.Config // nil: plain HTTP
 	Region   string      // that clients must name; empty: any
 	Domain   string      // BUCKET.Domain names a bucket; empty: only paths do
+	// BrowserListener gets the page for buckets, with the same TLS. nil: there is none.
+	BrowserListener net.Listener
+	// BrowserEndpoint is the URL at which browsers reach Listener. Empty: the host of the page, at the port of Listener.
+	BrowserEndpoint string
 	// TrustedProxies may say which client a request comes from.
 	TrustedProxies Proxies
 	// UploadsIdle is after how long without a new part the gateway removes an upload. 0: never.
@@ -102,7 +106,7 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 		library: controllers.New(&calls{}, nil, nil, nil, nil, false, false, cfg.Domain, partsMax), unused: middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()},
 	}
 	g.server = &fasthttp.Server{
-		Handler: g.serve, ErrorHandler: refuseUnread, Name: "dfs", Logger: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug), SecureErrorLogMessage: true,
+		Handler: g.servePort, ErrorHandler: refuseUnread, Name: "dfs", Logger: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug), SecureErrorLogMessage: true,
 		Concurrency: connectionsMax, ReadBufferSize: headerBytes, WriteBufferSize: 8 << 10, ReadTimeout: patience, IdleTimeout: idleTimeout, CloseOnShutdown: true,
 		StreamRequestBody: true, DisablePreParseMultipartForm: true, // else it keeps bodies in memory, and forms in temporary files
 	}
@@ -111,19 +115,24 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 	g.tokens.most, g.signingKeys.most = sessionsKept, sessionsKept
 	g.issuers = issuer.New(issuer.Config{Kubernetes: cfg.Kubernetes, Logger: cfg.Logger})
 	g.metrics = newMetrics(g)
-	var listener net.Listener = pacedListener{cfg.Listener, g.ctx}
-	if cfg.TLS != nil {
-		listener = tls.NewListener(listener, cfg.TLS)
+	g.wg.Go(func() { g.accept(pacedListener{cfg.Listener, g.ctx, false}) })
+	if cfg.BrowserListener != nil {
+		g.wg.Go(func() { g.accept(pacedListener{cfg.BrowserListener, g.ctx, true}) })
 	}
-	g.wg.Go(func() {
-		if err := g.server.Serve(listener); err != nil && g.ctx.Err() == nil {
-			cfg.Logger.Error("the gateway accepts no connections any more", "err", err)
-			g.cancel()
-		}
-	})
 	g.wg.Go(g.lifecycleLoop)
 	g.wg.Go(g.expireLoop)
 	return g
+}
+
+// accept serves a port until Close.
+func (g *Gateway) accept(listener net.Listener) {
+	if g.cfg.TLS != nil {
+		listener = tls.NewListener(listener, g.cfg.TLS)
+	}
+	if err := g.server.Serve(listener); err != nil && g.ctx.Err() == nil {
+		g.cfg.Logger.Error("the gateway accepts no connections any more", "err", err)
+		g.cancel()
+	}
 }
 
 // region returns the region that answers name.
@@ -141,6 +150,9 @@ func (g *Gateway) Close() error {
 	}
 	g.cancel()
 	_ = g.cfg.Listener.Close() // the server has done so, unless it had not begun yet
+	if g.cfg.BrowserListener != nil {
+		_ = g.cfg.BrowserListener.Close()
+	}
 	g.wg.Wait()
 	return g.store.Close()
 }

@@ -106,7 +106,7 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	if r.active.Add(1) > requestsMax {
 		return nil, apiError(s3err.ErrSlowDown)
 	}
-	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.refuseUnknownLock, r.readLock, r.readLargeDocument, r.checkSums} {
+	for _, step := range [...]func() error{r.readTarget, r.refuseObjectAtBrowser, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.refuseUnknownLock, r.readLock, r.readLargeDocument, r.checkSums} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -149,8 +149,8 @@ func (r *request) readTarget() error {
 	if err != nil || !strings.HasPrefix(whole, "/") {
 		return apiError(s3err.ErrInvalidURI)
 	}
-	r.routed.Ctx.Path(whole) // for the signature
-	if r.cfg.Domain != "" {
+	r.routed.Ctx.Path(whole)                   // for the signature
+	if r.cfg.Domain != "" && !r.conn.browser { // the name of the page may lie in the domain too
 		host, _, _ := strings.Cut(string(r.http.Host()), ":")
 		if name, named := strings.CutSuffix(host, "."+r.cfg.Domain); named && object.IsBucketName(name) {
 			whole, r.sentPath = "/"+name+whole, "/"+name+r.sentPath

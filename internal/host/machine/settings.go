@@ -23,7 +23,7 @@ const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
 	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "class key-dir masters on-system-disk repair-rate scrub-every scrub-rate unmounted weight"
-	s3Flags     = "admin-listen admin-open advertise cors-origins dir domain host listen log-level masters op-timeout plain-http region tls-certificate trim-slashes trusted-proxies uploads-idle"
+	s3Flags     = "admin-listen admin-open advertise browser-endpoint browser-listen cors-origins dir domain host listen log-level masters op-timeout plain-http region tls-certificate trim-slashes trusted-proxies uploads-idle"
 	mirrorFlags = "dir host log-level masters"
 )
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,6 +35,9 @@ On a loopback address it speaks HTTP, and on any other HTTPS. Without --tls-cert
 a certificate in --dir. Give its clients the file s3.crt from there, as AWS_CA_BUNDLE,
 SSL_CERT_FILE and NODE_EXTRA_CA_CERTS.
 
+With --browser-listen, people can browse, upload, download and share objects in a web browser.
+The page has the same certificate as S3, and no rights of its own: each user types a key.
+
 Each flag is also a variable of the environment: --admin-listen is DFS_ADMIN_LISTEN.`
 
 const example = `  dfs-s3 --masters 10.0.0.1 --listen 127.0.0.1:7600
@@ -44,6 +48,8 @@ const example = `  dfs-s3 --masters 10.0.0.1 --listen 127.0.0.1:7600
 type options struct {
 	client  client.Config
 	gateway gateway.Config
+
+	browserListen string
 
 	masters, listen, advertise, dir, certificate, adminListen, uploadsIdle, proxies, level string
 	plain, adminOpen                                                                       bool
@@ -70,6 +76,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&o.masters, "masters", "", "addresses of the masters, separated by commas. The first start needs a token before them: TOKEN@ADDRESS,...")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:7600", "address to serve on, HOST:PORT")
 	f.StringVar(&o.advertise, "advertise", "", "name or address by which clients reach this gateway (default: from --listen, or --host)")
+	f.StringVar(&o.browserListen, "browser-listen", "", "address of the page for buckets, such as :7601; without a host, that of --listen (default: no page)")
+	f.StringVar(&o.gateway.BrowserEndpoint, "browser-endpoint", "", "URL at which browsers reach S3, for the page's downloads and links (default: the page's host, with the port of --listen)")
 	f.StringVar(&o.client.Host, "host", host, "name of the machine")
 	f.StringVar(&o.dir, "dir", "", "folder for the gateway's certificates (default: that for the cluster goes where those of mounts are)")
 	f.StringVar(&o.certificate, "tls-certificate", "", "file with a certificate for HTTPS and its key, as PEM; it is read again each minute")
@@ -89,6 +97,7 @@ func newCommand() *cobra.Command {
 	f.Bool("check", false, "check the flags and variables, and end")
 	cli.EmptyCounts(f, "admin-listen")
 	cli.ReadsAddress(f, "listen", "admin-listen")
+	cli.Reads(f, "browser-listen", func(text string) (string, error) { return input.Listen(text, ":7601") })
 	return cli.Documented(cmd)
 }
 
@@ -128,11 +137,35 @@ func (o *options) complete(cmd *cobra.Command) (err error) {
 	case o.secure() && o.certificate == "" && o.dir == "":
 		return cli.Usagef("--listen=%s is on a network: give --dir for a certificate of its own, or --tls-certificate, or --plain-http", o.listen)
 	}
+	return o.completeBrowser()
+}
+
+func (o *options) completeBrowser() error {
+	endpoint := &o.gateway.BrowserEndpoint
+	if *endpoint = strings.TrimRight(strings.TrimSpace(*endpoint), "/"); *endpoint != "" && !object.IsEndpoint(*endpoint) {
+		return cli.Usagef("--browser-endpoint=%q: want the URL of S3 without a path, such as https://s3.example.org", *endpoint)
+	}
+	if o.browserListen == "" {
+		return nil
+	}
+	s3Host, s3Port, _ := net.SplitHostPort(o.listen)
+	host, port, _ := net.SplitHostPort(o.browserListen)
+	o.browserListen = net.JoinHostPort(cmp.Or(host, s3Host), port)
+	switch {
+	case port == s3Port && strings.Trim(port, "0") != "":
+		return cli.Usagef("--browser-listen and --listen both have the port %s: the page needs one of its own", port)
+	case onNetwork(o.browserListen) && !onNetwork(o.listen):
+		return cli.Usagef("--browser-listen=%s is on a network, but its downloads come from --listen=%s: put that on the network too", o.browserListen, o.listen)
+	}
 	return nil
 }
 
 // secure reports whether the gateway speaks HTTPS.
 func (o *options) secure() bool {
-	host, _, _ := net.SplitHostPort(o.listen)
-	return o.certificate != "" || !o.plain && host != "localhost" && !net.ParseIP(host).IsLoopback()
+	return o.certificate != "" || !o.plain && onNetwork(o.listen)
+}
+
+func onNetwork(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return host != "localhost" && !net.ParseIP(host).IsLoopback()
 }

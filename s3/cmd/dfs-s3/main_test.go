@@ -1,7 +1,9 @@
 package main
 
 import (
+	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
@@ -21,5 +23,25 @@ func TestSetupKnowsEachSetting(t *testing.T) {
 	})
 	if len(names) > 0 {
 		t.Errorf("the gateway does not read %v", names)
+	}
+}
+
+func TestFlagsOfThePageAreChecked(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--browser-listen 9001": "", // it stays on loopback, like S3
+		"--browser-listen :7601 --listen :7600 --plain-http --browser-endpoint https://s3.example.org/": "",
+		"--browser-listen :7600":                      "one of its own",
+		"--browser-listen 0.0.0.0:7601":               "put that on the network too",
+		"--browser-listen :page":                      "is not a port",
+		"--browser-endpoint s3.example.org":           "want the URL",
+		"--browser-endpoint https://example.org/path": "without a path",
+	} {
+		cmd := newCommand()
+		cmd.SetArgs(strings.Fields("--check --masters 127.0.0.1 " + flags))
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(io.Discard)
+		if err := cmd.Execute(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", flags, err, want)
+		}
 	}
 }

@@ -76,6 +76,9 @@ func (o *options) run(ctx context.Context) (err error) {
 		defer s.Close()
 	}
 	logger.Info("serving S3", "url", o.client.Mountpoint)
+	if l := o.gateway.BrowserListener; l != nil {
+		logger.Info("serving the page for buckets", "address", l.Addr().String(), "https", o.secure())
+	}
 	cli.NotifyReady(logger)
 	for !c.Gateway().RolledBack() {
 		select {
@@ -93,6 +96,11 @@ func (o *options) run(ctx context.Context) (err error) {
 func (o *options) open() (err error) {
 	if o.gateway.Listener, err = net.Listen("tcp", o.listen); err != nil {
 		return fmt.Errorf("--listen: %w", err)
+	}
+	if o.browserListen != "" {
+		if o.gateway.BrowserListener, err = net.Listen("tcp", o.browserListen); err != nil {
+			return fmt.Errorf("--browser-listen: %w", err)
+		}
 	}
 	host, port, _ := net.SplitHostPort(o.gateway.Listener.Addr().String())
 	if net.ParseIP(host).IsUnspecified() {
