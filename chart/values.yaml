@@ -135,6 +135,11 @@ s3:
   tlsSecret: ""
   # Addresses or networks of your ingress or proxy, such as `[10.42.7.0/24]`. Bucket policies believe only their `X-Forwarded-For` and `X-Forwarded-Proto`.
   trustedProxies: []
+  browser:
+    # The [page for buckets](../docs/manual/s3-browser.md), on port 7601 of the same Service.
+    enabled: false
+    # The URL at which browsers reach S3, such as `https://s3.example.org`. Empty: the page's host, at port 7600.
+    endpoint: ""
   # More flags for `dfs-s3`.
   args: []
   # Resources of each gateway.

@@ -1,5 +1,6 @@
 {{- $s3 := .Values.s3 }}
 {{- if $s3.enabled }}
+{{- $browser := $s3.browser | default dict }}{{/* helm upgrade --reuse-values lacks it */}}
 {{- $secret := printf "%s-s3-token" .Release.Name }}
 {{- if not (include "dfs.own" .) }}
 {{- $secret = printf "%s-s3" .Release.Name }}
@@ -39,11 +40,15 @@ spec:
             {{- with $s3.trustedProxies }}
             - {{ join "," . | printf "--trusted-proxies=%s" | quote }}
             {{- end }}
+            {{- if $browser.enabled }}
+            - --browser-listen=:7601
+            - {{ $browser.endpoint | default "" | printf "--browser-endpoint=%s" | quote }}
+            {{- end }}
             {{- range $s3.args }}
             - {{ quote . }}
             {{- end }}
           env: [{name: DFS_MASTERS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: masters}}}]
-          ports: [{name: s3, containerPort: 7600}, {name: metrics, containerPort: 7680}]
+          ports: [{name: s3, containerPort: 7600}, {name: metrics, containerPort: 7680}{{ if $browser.enabled }}, {name: browser, containerPort: 7601}{{ end }}]
           readinessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 2, timeoutSeconds: 5}
           resources: {{ toJson $s3.resources }}
           volumeMounts:
@@ -65,7 +70,7 @@ metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
 spec:
   type: {{ $s3.serviceType }}
   selector: {{- include "dfs.selector" (list . "s3") | nindent 4 }}
-  ports: [{name: s3, port: 7600}]
+  ports: [{name: s3, port: 7600}{{ if $browser.enabled }}, {name: browser, port: 7601}{{ end }}]
 ---
 {{ include "dfs.budget" (list . "s3") }}
 {{- end }}

@@ -55,7 +55,8 @@ func newDev(g *global) *cobra.Command {
 		Long: `Runs masters, chunk servers and, with --mount, a mount in one process. They use real
 Raft and real replication over loopback, with all data in one folder. The next start on
 the same folder finds the data again. The addresses of the masters are in DIR/masters,
-the log is in DIR/log. If dfs-s3 is beside this program, it runs too, and DIR/s3.env has a key.
+the log is in DIR/log. If dfs-s3 is beside this program, it runs too, with its page for
+buckets, and DIR/s3.env has a key.
 
 Ctrl-C or SIGTERM ends the cluster. SIGUSR1 takes chunk-2 away, as if its machine had
 failed, and the next SIGUSR1 brings it back.
@@ -111,6 +112,7 @@ type dev struct {
 	ends    []func() error
 
 	gatewayEnded <-chan struct{}
+	browser      string // how to use the page for buckets; empty: there is none
 	host         string // of the clients that end with this process, except for the mount
 }
 
@@ -443,5 +445,8 @@ func (d *dev) announce(cmd *cobra.Command, s3 string) {
 	}
 	fmt.Fprintf(out, "status:   dfs status --masters %s\n", strings.Join(d.masters, ","))
 	fmt.Fprintf(out, "S3:       %s\n", s3)
+	if d.browser != "" {
+		fmt.Fprintf(out, "browser:  %s\n", d.browser)
+	}
 	fmt.Fprintln(out, "end it with Ctrl-C or SIGTERM; the data stays")
 }

@@ -32,13 +32,14 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 	if err != nil || !machine.Exists(program) {
 		return "", errors.New("dfs-s3 is not beside this program")
 	}
-	addrs, err := loopback.Free(1)
+	addrs, err := loopback.Free(2)
 	if err != nil {
 		return "", err
 	}
 	g, url := &global{command.Env{Masters: strings.Join(d.masters, ","), Timeout: d.o.opTimeout}}, "http://"+addrs[0]
-	if d.o.serve != nil {
-		addrs[0], url = d.o.serve.listen, d.o.serve.url()
+	browser := "http://" + addrs[1]
+	if s := d.o.serve; s != nil {
+		addrs[0], addrs[1], url, browser = s.listen, s.browserListen, s.url(s.listen), s.url(s.browserListen)
 	}
 	file = filepath.Join(d.o.dir, "s3.env")
 	key, err := d.prepareS3(ctx, g, file) // first, so that an open port means that all is ready
@@ -47,8 +48,9 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 	}
 	cmd := exec.Command(program, "--masters", g.Masters, "--listen", addrs[0], "--host", d.host, "--admin-listen=", "--dir", filepath.Join(d.o.dir, "s3"), "--log-level", d.o.logLevel)
 	if d.o.serve != nil {
-		cmd.Env = append(d.o.serve.gatewayDefaults(), os.Environ()...)
+		cmd.Env = d.o.serve.gatewayDefaults()
 	}
+	cmd.Env = append(append(cmd.Env, os.Environ()...), "DFS_BROWSER_LISTEN="+addrs[1]) // an older dfs-s3 would refuse the flag
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return "", err
@@ -65,6 +67,9 @@ func (d *dev) startGateway(ctx context.Context, log io.Writer) (file string, err
 		if !wait.For(ctx, 50*time.Millisecond) || running.Err() != nil {
 			return "", fmt.Errorf("dfs-s3 has not started: see the log (%w)", cmp.Or(context.Cause(running), ctx.Err()))
 		}
+	}
+	if addrs[1] != "" {
+		d.browser = fmt.Sprintf("%s (sign in with the key in %s)", browser, file)
 	}
 	return file, os.WriteFile(file, []byte(s3Variables(ctx, url, key)), 0o600)
 }

@@ -19,6 +19,7 @@ import (
 	"dfs/client/files"
 	"dfs/internal/cli"
 	"dfs/internal/cli/input"
+	"dfs/internal/host/loopback"
 	"dfs/internal/host/machine"
 	"dfs/object"
 	"dfs/object/policy"
@@ -27,8 +28,8 @@ import (
 
 // serveOptions is what `dfs serve` adds to `dfs dev`.
 type serveOptions struct {
-	listen, id, secret string
-	buckets            []string
+	listen, browserListen, id, secret string
+	buckets                           []string
 }
 
 func newServe() *cobra.Command {
@@ -48,6 +49,9 @@ with the value. Without a key, the first start makes one. DIR/s3.env has it.
 In --buckets, NAME:download lets everybody list and read a new bucket, NAME:upload lets them
 write and delete, and NAME:public does both. A bucket that exists keeps its policy.
 
+The page for buckets is on port 9001. If that is taken, or S3 is not on port 9000, it gets a free
+port. The start prints its address.
+
 The gateway speaks plain HTTP, allows all origins, and drops slashes at the beginning of keys.
 It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGINS.`,
 		Example: `  DFS_ACCESS_KEY=admin DFS_SECRET_KEY=change-me-now dfs serve --dir data --buckets photos,logs
@@ -58,7 +62,10 @@ It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGI
 				return cli.Usagef("--listen=%s: want HOST:PORT or :PORT", s.listen)
 			}
 			if ready {
-				_, err := probeGateway(cmd.Context(), s.url())
+				_, err := probeGateway(cmd.Context(), s.url(s.listen))
+				return err
+			}
+			if err := s.placeBrowser(cmd.Flags().Changed("browser-listen")); err != nil {
 				return err
 			}
 			if names := ignoredVariables(); len(names) > 0 {
@@ -79,6 +86,9 @@ It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGI
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "dfs-data", "folder of all data")
 	f.StringVar(&s.listen, "listen", ":9000", "address to serve S3 on")
+	f.StringVar(&s.browserListen, "browser-listen", ":9001", "address of the page for buckets; without a host, that of --listen; empty: no page")
+	cli.EmptyCounts(f, "browser-listen")
+	cli.ReadsAddress(f, "browser-listen")
 	f.StringSliceVar(&s.buckets, "buckets", nil, "buckets to make if they are missing, separated by commas")
 	f.StringVar(&o.mount, "mount", "", "folder to mount the file system on; empty: no mount")
 	f.StringVar(&o.logLevel, "log-level", "warn", "debug, info, warn or error")
@@ -136,9 +146,37 @@ func (s *serveOptions) readVariables() (err error) {
 
 func (*serveOptions) secure() bool { return os.Getenv("DFS_TLS_CERTIFICATE") != "" }
 
-// url returns the address of the gateway for this machine.
-func (s *serveOptions) url() string {
-	host, port, _ := net.SplitHostPort(s.listen)
+// placeBrowser completes the address of the page. A port that the user has not asked for must not keep S3 from starting, nor be
+// taken from another dfs serve on this machine.
+func (s *serveOptions) placeBrowser(given bool) error {
+	if s.browserListen == "" {
+		return nil
+	}
+	s3Host, s3Port, _ := net.SplitHostPort(s.listen)
+	host, port, _ := net.SplitHostPort(s.browserListen)
+	if strings.Trim(port, "0") == "" {
+		return cli.Usagef("--browser-listen=%s: want HOST:PORT or :PORT, or nothing for no page", s.browserListen)
+	}
+	if s.browserListen = net.JoinHostPort(cmp.Or(host, s3Host), port); given || s3Port == "9000" && canListen(s.browserListen) {
+		return nil
+	}
+	free, err := loopback.Free(1)
+	if err != nil {
+		return err
+	}
+	_, port, _ = net.SplitHostPort(free[0])
+	s.browserListen = net.JoinHostPort(s3Host, port)
+	return nil
+}
+
+func canListen(address string) bool {
+	l, err := net.Listen("tcp", address)
+	return err == nil && l.Close() == nil
+}
+
+// url returns the URL by which this machine reaches an address of the gateway.
+func (s *serveOptions) url(address string) string {
+	host, port, _ := net.SplitHostPort(address)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		host = "127.0.0.1"
 	}

@@ -13,6 +13,7 @@ import (
 	"dfs/auth"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/internal/cli"
+	"dfs/internal/cli/input"
 	"dfs/internal/host/machine"
 	"dfs/internal/host/setup"
 	"dfs/proto/adminpb"
@@ -215,17 +216,25 @@ Then run 'dfs setup join' on the other masters, with a token for the role master
 }
 
 func newSetupS3(g *global) *cobra.Command {
-	return &cobra.Command{
+	var browser string
+	cmd := &cobra.Command{
 		Use:   "s3 [TOKEN@MASTERS]",
 		Short: "Run an S3 gateway on this machine",
 		Long: `The gateway serves HTTPS on port 7600, with a certificate that it makes.
 A machine without a master needs a token of 'dfs auth token --role s3'.`,
-		Example: "  dfs setup s3\n  dfs setup s3 dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3",
+		Example: "  dfs setup s3\n  dfs setup s3 --browser-listen :7601\n  dfs setup s3 dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return (&setup.Plan{Link: g.link(args...), Out: cmd.OutOrStdout()}).StartGateway(cmd.Context())
+			set := machine.Variables{}
+			if cmd.Flags().Changed("browser-listen") {
+				set["DFS_BROWSER_LISTEN"] = browser
+			}
+			return (&setup.Plan{Link: g.link(args...), Out: cmd.OutOrStdout()}).StartGateway(cmd.Context(), set)
 		},
 	}
+	cmd.Flags().StringVar(&browser, "browser-listen", "", "also serve the page for buckets at this address, such as :7601; empty: end it (default: as before, at first no page)")
+	cli.Reads(cmd.Flags(), "browser-listen", func(text string) (string, error) { return input.Listen(text, ":7601") })
+	return cmd
 }
 
 func newSetupMirror(g *global) *cobra.Command {

@@ -261,13 +261,13 @@ func TestS3ServeReplacesItsMountAfterACrash(t *testing.T) {
 
 func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	t.Parallel()
-	addrs, err := loopback.Free(1)
+	addrs, err := loopback.Free(2)
 	must(t, cmp.Or(err, buildS3()))
 	dir, program := t.TempDir(), filepath.Join(binaries, "dfs")
 	ready := func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }
 	start := func(secret string, more ...string) (c *s3client.Client, kill func()) {
 		cmd := exec.Command(program, "serve", "--dir", dir, "--listen", addrs[0])
-		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one:download,two"}, t.Output()
+		cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + secret, "DFS_BUCKETS=one:download,two", "DFS_BROWSER_LISTEN=" + addrs[1]}, t.Output()
 		cmd.Env = append(cmd.Env, more...)
 		must(t, cmd.Start())
 		kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
@@ -279,6 +279,9 @@ func TestS3ServeKeepsAllInOneFolder(t *testing.T) {
 	must(t, first.Put("one//avatars/1", []byte("text")))
 	_, err = first.Do(io.Discard, http.MethodOptions, "two/k", nil, "Origin", "http://page.test", "Access-Control-Request-Method", "PUT")
 	must(t, err)
+	if text, err := s3client.New("http://"+addrs[1], "", "").Get(""); !strings.Contains(string(text), "<title>Buckets") {
+		t.Errorf("want the page for buckets: %.100s, %v", text, err)
+	}
 	nobody := s3client.New(first.URL, "", "")
 	if _, err := nobody.Get("one/avatars/1"); err != nil || nobody.Put("one/k", nil) == nil {
 		t.Errorf("want a bucket that all can only read: %v", err)

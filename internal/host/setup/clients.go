@@ -16,21 +16,30 @@ const (
 	mirrorDir  = "/var/lib/dfs-mirror"
 )
 
-// StartGateway runs an S3 gateway on this machine.
-func (s *Plan) StartGateway(ctx context.Context) error {
-	if err := s.startClient(ctx, machine.S3, auth.S3, machine.Variables{"DFS_LISTEN": ":7600", "DFS_DIR": gatewayDir}); err != nil {
+// StartGateway runs an S3 gateway on this machine. The variables of set replace those in its settings.
+func (s *Plan) StartGateway(ctx context.Context, set machine.Variables) error {
+	if err := s.startClient(ctx, machine.S3, auth.S3, set, machine.Variables{"DFS_LISTEN": ":7600", "DFS_DIR": gatewayDir}); err != nil {
 		return err
 	}
 	if certificate := gatewayDir + "/s3.crt"; machine.Exists(certificate) {
 		fmt.Fprintf(s.Out, "clients need a copy of its certificate: export AWS_CA_BUNDLE=%s\n", certificate)
 	}
 	fmt.Fprintln(s.Out, "an admin makes keys: dfs s3 key add NAME --user USER --path FOLDER")
+	settings, err := machine.ReadVariables(machine.S3.Settings)
+	if err != nil {
+		return err
+	}
+	if address := settings["DFS_BROWSER_LISTEN"]; address == "" {
+		fmt.Fprintln(s.Out, "to add a page for web browsers: dfs setup s3 --browser-listen :7601")
+	} else {
+		fmt.Fprintf(s.Out, "the page for web browsers listens on %s, with the same certificate as S3\n", address)
+	}
 	return nil
 }
 
 // StartMirror runs dfs-mirror on this machine.
 func (s *Plan) StartMirror(ctx context.Context) error {
-	if err := s.startClient(ctx, machine.Mirror, auth.Admin, machine.Variables{"DFS_DIR": mirrorDir}); err != nil {
+	if err := s.startClient(ctx, machine.Mirror, auth.Admin, machine.Variables{}, machine.Variables{"DFS_DIR": mirrorDir}); err != nil {
 		return err
 	}
 	fmt.Fprintln(s.Out, "a folder for backups must belong to its user: install -d -o dfs-mirror -m 700 /srv/vault")
@@ -38,7 +47,7 @@ func (s *Plan) StartMirror(ctx context.Context) error {
 	return nil
 }
 
-func (s *Plan) startClient(ctx context.Context, service machine.Service, role auth.Role, defaults machine.Variables) (err error) {
+func (s *Plan) startClient(ctx context.Context, service machine.Service, role auth.Role, set, defaults machine.Variables) (err error) {
 	if s.masters, s.token, err = s.Link.Find(ctx); err != nil {
 		return err
 	}
@@ -57,7 +66,8 @@ func (s *Plan) startClient(ctx context.Context, service machine.Service, role au
 			return err
 		}
 	}
-	err = s.start(ctx, service, machine.Variables{"DFS_MASTERS": mastersText(nil, s.noted)}, defaults, machine.Variables{"DFS_MASTERS": mastersText(s.token, s.masters)})
+	set["DFS_MASTERS"] = mastersText(nil, s.noted)
+	err = s.start(ctx, service, set, defaults, machine.Variables{"DFS_MASTERS": mastersText(s.token, s.masters)})
 	if err != nil || noted != "" {
 		return err
 	}
