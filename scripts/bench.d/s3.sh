@@ -67,3 +67,5 @@ s3() {
   ((${#size_options[@]} == 0)) || span=500ms
   "$repository/bin/s3bench" -rounds "$rounds" -for "$span" "${servers[@]}"
 }
+
+browser() { TMPDIR=${dir:-/var/tmp} "$repository/scripts/browser-test" --keys "$files" --rounds "$rounds" listing; }

@@ -2,7 +2,7 @@
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
 long_parts=(long-{packages,clusters,race,sim,bad-days,caches,no-heuristics,mounts-1,mounts-2,faults,hour})
-release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test s3-test package-test kubernetes-test guest guest-debian)
+release_parts=("${long_parts[@]}" fuzz upgrade-test backup-test s3-test browser-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
 faults='TestPartitions|TestKillsOfEveryDaemonInTurn|TestDamagedFilesAreRepaired|TestPowerCuts|TestUsersReadWhatTheModelAllows'
@@ -106,6 +106,8 @@ part_s3_test() {
   phase "versitygw's cases that wait for a retention" tests s3 -tags suite "${own_network[@]}" -run SuiteOfVersitygw ./gateway -sleepers &
   phase "MinIO's answers, and its users' programs" scripts/s3-test
 }
+
+part_browser_test() { phase "the page for buckets" scripts/browser-test; }
 
 part_package_test() { phase "packages" scripts/package-test; }
 
