@@ -63,14 +63,26 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 		if h.Chunk != p.Chunk || h.Fragment != p.Fragment {
 			return Pages{}, fmt.Errorf("record at %d is of fragment %d of chunk %s: %w", p.Record, h.Fragment, h.Chunk, dfs.EIO)
 		}
-		h.Intents = nil
-		cache.put(p.Chunk, h)
+		if h.Intents = nil; int(h.Head()+h.Len) <= n { // the block has the payload too, so a cached header would save no access
+			file = readBlock{(*block)[:n], int64(p.Record)}
+		} else {
+			cache.put(p.Chunk, h)
+		}
 	}
 	if p.Off >= h.Len {
 		return Pages{}, fmt.Errorf("record at %d has %d bytes, not %d: %w", p.Record, h.Len, p.Off, dfs.EINVAL)
 	}
 	return readPages(file, h, p, buf)
 }
+
+// readBlock is bytes that were read from a file at an offset.
+type readBlock struct {
+	data []byte
+	off  int64
+}
+
+// ReadAt implements io.ReaderAt, within the block.
+func (b readBlock) ReadAt(p []byte, off int64) (int, error) { return copy(p, b.data[off-b.off:]), nil }
 
 // exactBytes is the size of a piece from which on the kernel must not read ahead. The client does that itself, and takes the next
 // records from another copy.

@@ -110,12 +110,17 @@ func (u *uses) learn(key useKey, q question, r *metapb.MayUseReply) {
 	u.known[key] = k
 }
 
+// mayUseNow reports whether mayUse would agree without asking the leader.
+func (s *Server) mayUseNow(caller auth.Identity, chunk dfs.ChunkID, record uint32) bool {
+	return caller.Area == 0 || s.uses.allows(useKey{caller.ID, caller.Node, chunk}, record)
+}
+
 // mayUse refuses a record that is outside the caller's area, or a chunk that the caller does not write (record 0).
 func (s *Server) mayUse(ctx context.Context, caller auth.Identity, chunk dfs.ChunkID, record uint32, ino, at uint64) error {
-	key := useKey{caller.ID, caller.Node, chunk}
-	if caller.Area == 0 || s.uses.allows(key, record) {
+	if s.mayUseNow(caller, chunk, record) {
 		return nil
 	}
+	key := useKey{caller.ID, caller.Node, chunk}
 	ctx, cancel := context.WithTimeout(ctx, callerTimeout)
 	defer cancel()
 	allowed := false

@@ -59,11 +59,13 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 		errno, text := verdict(err)
 		return &chunkpb.ReadReply{Errno: errno, Error: text}, nil
 	}
-	release, err := s.reading[disk].take(ctx, int64(p.BufBytes()))
+	more := req.More[:min(len(req.More), moreMax)]
+	bytes := p.BufBytes() + len(more)*dfs.PageBytes
+	release, err := s.reading[disk].take(ctx, int64(bytes))
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
 	}
-	buf := rpc.Alloc(p.BufBytes())
+	buf := rpc.Alloc(bytes)
 	free := func() {
 		rpc.Free(buf)
 		release()
@@ -78,10 +80,35 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 		}
 		return &chunkpb.ReadReply{Errno: errno, Error: text}, nil
 	}
+	if len(more) > 0 && len(got.CRCs) == 1 {
+		got = s.readMore(ctx, p, more, got)
+	}
 	if !rpc.FreeAfterReply(ctx, free) {
 		release() // the garbage collector frees buf
 	}
 	return &chunkpb.ReadReply{Off: got.Off, Crcs: got.CRCs, Data: got.Data, DiskNanos: int64(time.Since(began))}, nil
+}
+
+// moreMax is the most records that a reply has behind its first.
+const moreMax = dfs.RecordBytes/dfs.PageBytes - 1
+
+// readMore adds the first pages of further records to a reply, in its buffer. It stops at a record that cannot be
+// read, or needs the leader's consent. The client's next request begins with that one, and gets the reason.
+func (s *Server) readMore(ctx context.Context, p record.Piece, records []uint32, got record.Pages) record.Pages {
+	caller := rpc.Identity(ctx)
+	got.CRCs = append(make([]uint32, 0, 1+len(records)), got.CRCs...) // the first is in a cached header
+	p.Off, p.Len = 0, dfs.PageBytes
+	for _, p.Record = range records {
+		if ctx.Err() != nil || !s.mayUseNow(caller, p.Chunk, p.Record) {
+			break
+		}
+		next, err := s.store.Read(p, got.Data[len(got.Data):])
+		if err != nil {
+			break
+		}
+		got.Data, got.CRCs = append(got.Data, next.Data...), append(got.CRCs, next.CRCs...)
+	}
+	return got
 }
 
 // Seal ends a chunk, for the client that writes it or for a master.

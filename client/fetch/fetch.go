@@ -213,8 +213,7 @@ func (fr *Fetcher) fetchRange(ctx context.Context, m *dfs.ClusterMap, e dfs.File
 	return from, data, nil
 }
 
-// fetchCopy reads from one of the copies. If the first server takes long, it also tries the others,
-// one after the other, and takes the first answer.
+// fetchCopy reads from one of the copies.
 func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
 	all := fr.sources(m, e.Chunk, e.Record/turnBytes)
 	if len(all) == 0 {
@@ -227,15 +226,23 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 			return off, data, nil
 		}
 	}
+	return fr.race(ctx, e.Chunk, all, to-from, func(ctx context.Context, src source) (int, []byte, error) {
+		return fr.readFragment(ctx, src, e, from, to)
+	})
+}
+
+// race reads so many bytes from the first server. If that fails or takes long, it also tries the others, one after the other,
+// and returns the first answer.
+func (fr *Fetcher) race(ctx context.Context, chunk dfs.ChunkID, all []source, bytes int, read readFrom) (int, []byte, error) {
 	outer := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &race{fr: fr, e: e, from: from, to: to, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
+	r := &race{read: read, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
 	first := make(chan struct{}) // closed when the first runner has ended
-	bound := fr.healthOf(e.Chunk).hedge(all, 1, to-from, time.Now())
+	bound := fr.healthOf(chunk).hedge(all, 1, bytes, time.Now())
 	hedge := time.AfterFunc(bound, func() {
 		if r.hedged.CompareAndSwap(0, 1) { // else the first runner has ended
-			if fr.healthOf(e.Chunk).mayHedge() || elapsed(first, hedgeMax-bound) {
+			if fr.healthOf(chunk).mayHedge() || elapsed(first, hedgeMax-bound) {
 				r.run(ctx)
 			}
 			r.done <- struct{}{}
@@ -276,16 +283,17 @@ func elapsed(over <-chan struct{}, d time.Duration) bool {
 	}
 }
 
+// readFrom reads from one server. data is from rpc.Alloc, and n says which bytes it has.
+type readFrom func(ctx context.Context, src source) (n int, data []byte, err error)
+
 // race is one read tried at several servers.
 type race struct {
-	fr       *Fetcher
-	e        dfs.FileExtent
-	from, to int
-	sources  []source
-	next     atomic.Int32 // index of the next one to try
-	hedged   atomic.Int32 // 1: the second runner has begun, 2: it never will
-	cancel   context.CancelFunc
-	done     chan struct{}
+	read    readFrom
+	sources []source
+	next    atomic.Int32 // index of the next one to try
+	hedged  atomic.Int32 // 1: the second runner has begun, 2: it never will
+	cancel  context.CancelFunc
+	done    chan struct{}
 
 	mu     sync.Mutex
 	off    int
@@ -302,7 +310,7 @@ func (r *race) run(ctx context.Context) {
 		if i >= len(r.sources) {
 			return
 		}
-		off, data, err := r.fr.readFragment(ctx, r.sources[i], r.e, r.from, r.to)
+		off, data, err := r.read(ctx, r.sources[i])
 		r.mu.Lock()
 		switch {
 		case err == nil && r.data == nil:
@@ -349,34 +357,11 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 // request is readFragment over the network.
 func (fr *Fetcher) request(ctx context.Context, src source, e dfs.FileExtent, req *chunkpb.ReadRequest) (int, []byte, error) {
 	from, to := int(req.Off), int(req.Off+req.Len)
-	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
+	reply, err := fr.send(ctx, src, e, req)
 	if err != nil {
 		return 0, nil, err
 	}
-	tryCtx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	start := time.Now()
-	reply, err := chunkpb.NewChunkClient(conn).Read(tryCtx, req)
-	if err != nil {
-		fr.cfg.Peers.Suspect(probe.Peer{Server: src.server})
-		if now := time.Now(); ctx.Err() == nil {
-			fr.healthOf(e.Chunk).failed(src.server, now)
-		} else { // another runner has the result
-			fr.healthOf(e.Chunk).gaveUp(src.server, to-from, now.Sub(start), now)
-		}
-		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
-	}
-	if err := rpc.Errno(reply.Errno); err != nil {
-		if errors.Is(err, dfs.EIO) {
-			fr.cfg.Logger.Warn("a chunk server has damaged bytes, reading from another", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "reason", reply.Error)
-		}
-		return 0, nil, fmt.Errorf("server %s: %s: %w", src.server, reply.Error, err)
-	}
-	now := time.Now()
-	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
-	fr.healthOf(e.Chunk).answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
-	fr.count(e.Ino, data)
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {
 		rpc.Free(data)
 		return 0, nil, fmt.Errorf("server %s answered bytes %d to %d, not %d to %d: %w", src.server, off, off+len(data), from, to, dfs.EIO)
@@ -390,6 +375,39 @@ func (fr *Fetcher) request(ctx context.Context, src source, e dfs.FileExtent, re
 		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
 	}
 	return off, data, nil
+}
+
+// send sends a request, and notes how the server answers.
+func (fr *Fetcher) send(ctx context.Context, src source, e dfs.FileExtent, req *chunkpb.ReadRequest) (*chunkpb.ReadReply, error) {
+	bytes := int(req.Len) + len(req.More)*dfs.PageBytes // that its disk reads
+	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
+	if err != nil {
+		return nil, err
+	}
+	tryCtx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	start := time.Now()
+	reply, err := chunkpb.NewChunkClient(conn).Read(tryCtx, req)
+	if err != nil {
+		fr.cfg.Peers.Suspect(probe.Peer{Server: src.server})
+		if now := time.Now(); ctx.Err() == nil {
+			fr.healthOf(e.Chunk).failed(src.server, now)
+		} else { // another runner has the result
+			fr.healthOf(e.Chunk).gaveUp(src.server, bytes, now.Sub(start), now)
+		}
+		return nil, fmt.Errorf("server %s: %w", src.server, err)
+	}
+	if err := rpc.Errno(reply.Errno); err != nil {
+		if errors.Is(err, dfs.EIO) {
+			fr.cfg.Logger.Warn("a chunk server has damaged bytes, reading from another", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "reason", reply.Error)
+		}
+		return nil, fmt.Errorf("server %s: %s: %w", src.server, reply.Error, err)
+	}
+	now := time.Now()
+	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
+	fr.healthOf(e.Chunk).answered(src.server, bytes, now.Sub(start), now)
+	fr.count(e.Ino, reply.Data)
+	return reply, nil
 }
 
 // fetchPieces reads from a record that is cut in k data fragments, from all of them at once.

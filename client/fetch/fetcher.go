@@ -150,11 +150,11 @@ func (fr *Fetcher) Fill(ctx context.Context, parts []Part) error {
 		parts[i] = fr.fromCache(parts[i])
 	}
 	parts = slices.DeleteFunc(parts, func(pt Part) bool { return len(pt.Dst) == 0 })
-	for run := range Runs(parts, func(pt Part) dfs.Extent { return pt.Extent.Extent }) {
+	for _, batch := range fr.batches(parts) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := fr.fetchRun(ctx, run); err != nil {
+			if err := fr.fetchBatch(ctx, batch); err != nil {
 				mu.Lock()
 				if first == nil {
 					first = err

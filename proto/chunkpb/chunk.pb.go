@@ -317,16 +317,19 @@ func (x *AppendReply) GetDisks() uint32 {
 }
 
 type ReadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chunk         uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Fragment      uint32                 `protobuf:"varint,2,opt,name=fragment,proto3" json:"fragment,omitempty"`
-	Record        uint32                 `protobuf:"varint,3,opt,name=record,proto3" json:"record,omitempty"` // where the record begins in the fragment file
-	Off           uint32                 `protobuf:"varint,4,opt,name=off,proto3" json:"off,omitempty"`       // in the record's payload in this fragment, bytes
-	Len           uint32                 `protobuf:"varint,5,opt,name=len,proto3" json:"len,omitempty"`
-	Cluster       uint64                 `protobuf:"fixed64,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Ino           uint64                 `protobuf:"varint,7,opt,name=ino,proto3" json:"ino,omitempty"`             // from a mount that is limited to an area: the file that has the bytes
-	At            uint64                 `protobuf:"varint,8,opt,name=at,proto3" json:"at,omitempty"`               // their offset in the file
-	Unchecked     bool                   `protobuf:"varint,9,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // the server need not compare the checksums: the client does, and asks again without this after a mismatch
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Chunk     uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Fragment  uint32                 `protobuf:"varint,2,opt,name=fragment,proto3" json:"fragment,omitempty"`
+	Record    uint32                 `protobuf:"varint,3,opt,name=record,proto3" json:"record,omitempty"` // where the record begins in the fragment file
+	Off       uint32                 `protobuf:"varint,4,opt,name=off,proto3" json:"off,omitempty"`       // in the record's payload in this fragment, bytes
+	Len       uint32                 `protobuf:"varint,5,opt,name=len,proto3" json:"len,omitempty"`
+	Cluster   uint64                 `protobuf:"fixed64,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Ino       uint64                 `protobuf:"varint,7,opt,name=ino,proto3" json:"ino,omitempty"`             // from a mount that is limited to an area: the file that has the bytes
+	At        uint64                 `protobuf:"varint,8,opt,name=at,proto3" json:"at,omitempty"`               // their offset in the file
+	Unchecked bool                   `protobuf:"varint,9,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // the server need not compare the checksums: the client does, and asks again without this after a mismatch
+	// Further records of the chunk, each of a page at most. They need a first record that is as small, and is read whole. The
+	// reply has the payloads and checksums of as many as the server likes, in order. Older servers send only the first.
+	More          []uint32 `protobuf:"varint,10,rep,packed,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +425,13 @@ func (x *ReadRequest) GetUnchecked() bool {
 		return x.Unchecked
 	}
 	return false
+}
+
+func (x *ReadRequest) GetMore() []uint32 {
+	if x != nil {
+		return x.More
+	}
+	return nil
 }
 
 type ReadReply struct {
@@ -2618,7 +2628,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\n" +
 	"disk_nanos\x18\x06 \x01(\x03R\tdiskNanos\x12\x1b\n" +
 	"\thop_nanos\x18\a \x03(\x03R\bhopNanos\x12\x14\n" +
-	"\x05disks\x18\b \x01(\rR\x05disks\"\xd5\x01\n" +
+	"\x05disks\x18\b \x01(\rR\x05disks\"\xe9\x01\n" +
 	"\vReadRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x16\n" +
@@ -2628,7 +2638,9 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x06 \x01(\x06R\acluster\x12\x10\n" +
 	"\x03ino\x18\a \x01(\x04R\x03ino\x12\x0e\n" +
 	"\x02at\x18\b \x01(\x04R\x02at\x12\x1c\n" +
-	"\tunchecked\x18\t \x01(\bR\tunchecked\"\x90\x01\n" +
+	"\tunchecked\x18\t \x01(\bR\tunchecked\x12\x12\n" +
+	"\x04more\x18\n" +
+	" \x03(\rR\x04more\"\x90\x01\n" +
 	"\tReadReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x10\n" +

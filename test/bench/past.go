@@ -18,6 +18,9 @@ func pastGroups() []group {
 		{name: "image-aged-4k", unit: "read", cold: true, doing: readImage("aged")},
 		{name: "log-plain-read", unit: "MB", cold: true, doing: readLogs("plain")},
 		{name: "log-synced-read", unit: "MB", cold: true, doing: readLogs("synced")},
+	}}, {name: "fresh-log", extra: true, start: prepare(writeFreshLogs), steps: []step{
+		{name: "log-whole-read", unit: "MB", cold: true, doing: readFreshLog("whole")},
+		{name: "log-fresh-read", unit: "MB", cold: true, doing: readFreshLog("fresh")},
 	}}}
 }
 
@@ -31,8 +34,12 @@ const (
 
 func (b *bench) imageBytes() int64 { return int64(b.size(128, 16)) * mib }
 
-func (b *bench) logLines() []byte {
-	buf := make([]byte, b.size(1000, 200)*pastLineBytes)
+func (b *bench) logLines() []byte { return randomLines(b.size(1000, 200)) }
+
+func (b *bench) freshLines() []byte { return randomLines(b.size(4200, 420)) }
+
+func randomLines(n int) []byte {
+	buf := make([]byte, n*pastLineBytes)
 	_, _ = newRand().Read(buf)
 	return buf
 }
@@ -131,5 +138,21 @@ func readLogs(name string) action {
 			}
 		}
 		return float64(pastLogs*len(want)) / 1e6, nil
+	}
+}
+
+// writeFreshLogs writes a log at once, and one line by line, which is read before a file system can tidy it up.
+func writeFreshLogs(_ context.Context, b *bench, _ any) (float64, error) {
+	lines := b.freshLines()
+	if err := writeLog(b.path("whole"), lines, len(lines)); err != nil {
+		return 0, err
+	}
+	return 0, writeLog(b.path("fresh"), lines, pastLineBytes)
+}
+
+func readFreshLog(name string) action {
+	return func(_ context.Context, b *bench, _ any) (float64, error) {
+		want := b.freshLines()
+		return float64(len(want)) / 1e6, holds(b.path(name), want)
 	}
 }
