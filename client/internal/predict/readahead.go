@@ -24,7 +24,7 @@ const (
 // stream looks like a short run. So each place gets a window on trust, but only while earlier windows were mostly read.
 type ReadAhead struct {
 	Size int64 // of the file; 0: unknown
-	Wary bool  // the windows of other files were not read
+	Wary bool  // the windows of other files were not read, so this one gets trust only when it can afford the loss of a whole window
 
 	read, wasted int64        // bytes of all reads; bytes that were fetched for forgotten places, and not read
 	places       []aheadPlace // the last one that was read comes first
@@ -64,7 +64,7 @@ func (ra *ReadAhead) debt(after int64) int64 {
 // only be waiting for a disk.
 func (ra *ReadAhead) reach(p aheadPlace, n int64) int64 {
 	switch {
-	case ra.debt(p.first) <= 0 && (!ra.Wary || ra.read > aheadBatch):
+	case ra.debt(p.first) <= 0 && (!ra.Wary || aheadWaste*float64(ra.read) >= aheadBytes):
 		return p.window
 	case p.skipped() > 0 || p.read/aheadWary < n: // less than a read would only split its request
 		return 0
