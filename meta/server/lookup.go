@@ -558,27 +558,38 @@ func inodes(list *meta.Listing) []dfs.Ino {
 	return inos
 }
 
-// attributes adds attributes to a listing, of all entries or of those that which selects. An inode that was removed
+// attributes adds attributes to the entries of a listing that which selects. An inode that was removed
 // since gets none. withExtents also returns the extents that small files have with those attributes.
-func (s *Server) attributes(ctx context.Context, list *meta.Listing, withExtents bool, which func(dfs.Ino) bool) (map[dfs.Ino][]dfs.Extent, error) {
-	extents := map[dfs.Ino][]dfs.Extent{}
-	return extents, s.read(ctx, func(v meta.View) error {
-		for i := range list.Entries {
-			e := &list.Entries[i]
-			if which != nil && !which(e.Ino) {
-				continue
-			}
-			attr, err := v.GetAttr(e.Ino)
-			if err == nil && withExtents {
-				extents[e.Ino], err = allExtents(v, &attr)
+func (s *Server) attributes(ctx context.Context, list *meta.Listing, withExtents bool, which func(dfs.Ino) bool) (extents map[dfs.Ino][]dfs.Extent, err error) {
+	var present, hidden []*dfs.Entry
+	for i := range list.Entries {
+		switch e := &list.Entries[i]; {
+		case !which(e.Ino):
+		case e.Ino.IsHidden():
+			hidden = append(hidden, e)
+		default:
+			present = append(present, e)
+		}
+	}
+	most := 0
+	if withExtents {
+		most = smallExtents
+	}
+	err = s.read(ctx, func(v meta.View) (err error) {
+		if extents, err = query.AddAttrs(v, present, most); err != nil {
+			return err
+		}
+		for _, e := range hidden {
+			if e.Attr, err = v.GetAttr(e.Ino); err == nil && withExtents {
+				extents[e.Ino], err = allExtents(v, &e.Attr)
 			}
 			if _, failure := verdict(err); failure != nil {
 				return failure
 			}
-			e.Attr = attr
 		}
 		return nil
 	})
+	return extents, err
 }
 
 // Readlink returns a symlink's target.

@@ -56,8 +56,8 @@ func TestShuffledFilesTakeOneCallEach(t *testing.T) {
 			t.Error("want 1.1 at most of both")
 		}
 		u = user{t, "room for all", c.Client()}
-		if calls, bytes := u.epoch(dirs, files, 1000, 3); calls > 1.1 || bytes > 1.1*files/1000 {
-			t.Error("want 1.1 calls at most, and each file fetched once")
+		if calls, bytes := u.epoch(dirs, files, 1000, 3); calls > 0.25 || bytes > 1.1*files/1000 {
+			t.Error("want a few calls for each folder, whose list brings the extents, and each file fetched once")
 		}
 		if calls, _ := u.epoch(dirs, files, 1000, 3); calls > 0 {
 			t.Error("want no call for cached files")

@@ -2,6 +2,7 @@ package ahead
 
 import (
 	"context"
+	"slices"
 
 	"dfs"
 	"dfs/client/internal/lease"
@@ -117,8 +118,10 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
 	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, p.Old.BeginList(ctx, req)
-	// A full cache has no room for the neighbours by number, which a walk in the order of the listings would not use soon.
-	req.Extents = req.Extents || req.Plus && !folder.IsHidden() && p.crowded() && p.WantsExtents()
+	// PrefetchNear serves a walk only while the cache has room for the neighbours by number. It does not serve a program that
+	// opens files in a random order, and each name that a hint has cached would then cost a request for its extents.
+	crowded := p.crowded()
+	req.Extents = req.Extents || req.Plus && !folder.IsHidden() && (req.Hint || crowded) && p.WantsExtents()
 	at, reply, err := p.Old.List(ctx, under, about, req)
 	if err == nil && lease.LacksChanges(p.Leases, reply.Entries) {
 		at, reply, err = p.Old.List(ctx, under, lease.Anything, req)
@@ -126,6 +129,7 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 	if err != nil {
 		return at, nil, err
 	}
+	var packed []dfs.FileExtent
 	for _, e := range reply.Entries {
 		p.Leases.CacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
 		if e.Attr != nil {
@@ -133,10 +137,15 @@ func (p *Follower) AskPage(ctx context.Context, req *metapb.ReadDirRequest) (lea
 			p.Leases.CacheAttr(at, &attr)
 			if len(e.Extents) > 0 {
 				p.Leases.CacheExtents(at, &attr, e.Extents)
+				packed = appendPacked(packed, &attr, e.Extents)
 			}
 			p.NoteAttr(attr)
 			p.Old.Put(under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, e.Extents)
 		}
+	}
+	if !crowded && !folder.IsHidden() {
+		// A large record also has files of other folders, which would cut it into many requests. It comes when it is read.
+		p.Fetcher.PrefetchPacked(slices.DeleteFunc(packed, func(e dfs.FileExtent) bool { return e.RecordLen > PackedBytes }))
 	}
 	return at, reply, nil
 }

@@ -113,12 +113,18 @@ func (p *Follower) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.
 		p.Leases.CacheAttr(at, &attr)
 		p.Leases.CacheExtents(at, &attr, f.Extents)
 		p.NoteAttr(attr)
-		if attr.Size <= PackedBytes {
-			for _, e := range rpc.ExtentsFromProto(f.Extents) {
-				packed = append(packed, dfs.FileExtent{Ino: attr.Ino, Extent: e})
-			}
-		}
+		packed = appendPacked(packed, &attr, f.Extents)
 	}
 	p.Leases.NoteUnread(reply.Files)
+	return packed
+}
+
+// appendPacked adds the extents of a file to a list, if it is small enough to share records.
+func appendPacked(packed []dfs.FileExtent, attr *dfs.Attr, extents []*metapb.Extent) []dfs.FileExtent {
+	if attr.Size <= PackedBytes {
+		for _, e := range rpc.ExtentsFromProto(extents) {
+			packed = append(packed, dfs.FileExtent{Ino: attr.Ino, Extent: e})
+		}
+	}
 	return packed
 }
