@@ -403,6 +403,9 @@ const XattrWriteBack = "system.dfs.writeback"
 // base64 without padding, and the value is the answer. The caller must be able to read the file.
 const XattrAsk = "system.dfs.ask."
 
+// XattrEvents begins the names of attributes by which the dfs command reads the change feed of a folder, as with XattrAsk.
+const XattrEvents = "system.dfs.events."
+
 // XattrOrder begins the names of attributes by which the dfs command has the masters change a folder. After it comes a
 // random word. The command sets the attribute of the folder to its question, and the mount only remembers that. Then it
 // reads the attribute of any file, as with XattrAsk. So the masters get two inodes that the kernel has let the user reach,

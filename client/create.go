@@ -73,7 +73,9 @@ func (fs *FS) created(cred dfs.Cred, attr dfs.Attr, parent dfs.Ino, name string,
 	}
 	in.mu.Unlock()
 	fs.kernel.SetOwn(&attr)
-	return newFile(in, cred, flags, registered)
+	f := newFile(in, cred, flags, registered)
+	in.noteChanged()
+	return f
 }
 
 // SetName notes a name of the inode.

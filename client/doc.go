@@ -30,7 +30,7 @@
 //   - locks, quota, kernel: what must end with a lease
 //   - predict: heuristics, which only advise; ahead: the requests that follow the advice
 //   - takeover: what the last process of a mount has left in the journal
-//   - snapshot, atime, move, loss, budget, clockskew: small duties with their own state
+//   - snapshot, atime, closes, move, loss, budget, clockskew: small duties with their own state
 //   - lifecycle: what all parts share: the client's end, its goroutines, clocks and log
 //
 // # Locks
@@ -43,7 +43,7 @@
 //
 //	File.mu > openFiles.mu > inode.mu > client/internal/lease.Table.mu
 //	client/internal/lease.Table.mu > client/internal/session.Session.mu, client/internal/data.ExtentCache.mu
-//	inode.mu > client/internal/budget.Budget.mu, client/internal/atime.Times.mu
+//	inode.mu > client/internal/budget.Budget.mu, client/internal/atime.Times.mu, client/internal/closes.Reports.mu
 //
 // The other mutexes stand alone.
 package client

@@ -99,6 +99,7 @@ func (in *inode) changed(reply *metapb.MutationReply) {
 	fs.kernel.Disown(in.ino)
 	in.mu.Lock()
 	in.extents.Reset()
+	in.closing.changed = true
 	in.mu.Unlock()
 	if reply.Attr != nil {
 		fs.noteAttr(rpc.AttrFromProto(reply.Attr))

@@ -54,7 +54,7 @@ type File struct {
 
 func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 	in.opened(flags, registered)
-	return in.newFile(cred, flags)
+	return in.newFile(cred, flags).counted()
 }
 
 // NewFile returns a File that openedLocked has counted.
@@ -125,6 +125,9 @@ func (f *File) Release() {
 	}
 	f.in.fs.fetcher.Forget(&f.ahead)
 	f.unlockFile()
+	if f.flags&flagAccess != flagRead {
+		f.in.writerClosed(f.cred.UID)
+	}
 	f.in.closed(f.flags)
 	f.in.release()
 }

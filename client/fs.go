@@ -16,6 +16,7 @@ import (
 	"dfs/client/internal/ahead"
 	"dfs/client/internal/atime"
 	"dfs/client/internal/budget"
+	"dfs/client/internal/closes"
 	"dfs/client/internal/data"
 	"dfs/client/internal/kernel"
 	"dfs/client/internal/lease"
@@ -58,6 +59,8 @@ type FS struct {
 	returning returnQueue
 	trashes   trashRules
 	atimes    *atime.Times
+	closes    *closes.Reports
+	watching  atomic.Int32           // calls of ReadFeed under way
 	watched   wait.Kick              // wakes reportLoop
 	estate    atomic.Pointer[Estate] // that is not settled yet
 }
@@ -126,6 +129,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.life.Tasks.Go(fs.evictLoop)
 	fs.life.Tasks.Go(fs.flushLoop)
 	fs.life.Tasks.Go(fs.atimes.Run)
+	fs.life.Tasks.Go(fs.closes.Run)
 	fs.life.Tasks.Go(fs.reportLoop)
 	return fs, nil
 }
@@ -184,7 +188,13 @@ func (fs *FS) Sync(ctx context.Context) error {
 
 // WriteBack is Sync for callers that have not written the files: it leaves lost writes for the next
 // Sync to report.
-func (fs *FS) WriteBack(ctx context.Context) error { return fs.writeBack(ctx, true) }
+func (fs *FS) WriteBack(ctx context.Context) error {
+	err := fs.writeBack(ctx, true)
+	if err == nil {
+		fs.closes.Flush(ctx)
+	}
+	return err
+}
 
 // writeBack is WriteBack. Without stores it leaves out what programs have stored in mappings, which may wait for a lease.
 func (fs *FS) writeBack(ctx context.Context, stores bool) error {

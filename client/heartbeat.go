@@ -240,6 +240,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	fs.link.BeatAt.Store(h.boot)
 	h.session.Heard.Store(reply.MapEpoch)
 	fs.link.NoteSpace(reply)
+	fs.closes.Unwanted.Store(!reply.TakesClosed)
 	fs.link.RuleBits.Or(reply.Rules)
 	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)
 	if fs.life.Activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {

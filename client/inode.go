@@ -53,6 +53,7 @@ type inode struct {
 	lostLocks   locks.Lost
 	entry       *journal.Entry // nil: the journal has nothing of the file
 	audience    loss.Audience
+	closing     closing
 	syncs       int     // how often it was synced
 	parent      dfs.Ino // a name of it, if it is cached: for rename
 	name        string

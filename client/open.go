@@ -33,7 +33,7 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 			in.cacheLeased(&attr)
 			in.mu.Unlock()
 			if f, ok := in.openHere(cred, flags); ok {
-				return in.truncated(ctx, cred, flags, f)
+				return in.truncated(ctx, cred, flags, f.counted())
 			}
 		} else {
 			in.release()
@@ -51,7 +51,7 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 		in.release()
 		return nil, err
 	}
-	return in.truncated(ctx, cred, flags, in.newFile(cred, flags))
+	return in.truncated(ctx, cred, flags, in.newFile(cred, flags).counted())
 }
 
 // openHere opens a file without a request, if the client still has the lease, and the file a name,
@@ -91,6 +91,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 		f.Release()
 		return nil, err
 	}
+	in.noteChanged()
 	in.fs.files.losses.Emptied(in.ino)
 	if set.Size != nil {
 		in.fs.kernel.SetOwn(&attr)

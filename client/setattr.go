@@ -50,6 +50,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 	}
 	defer in.release()
 	if set.Size != nil {
+		in.noteChanged()
 		return in.truncate(ctx, cred, set)
 	}
 	if err := in.lockWriting(ctx); err != nil {

@@ -63,6 +63,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 	in.noteFile(false)
 	in.data.Forget(pieces)
 	in.data.ReportedFull = nil
+	in.reportClosedLocked()
 	if attr != nil {
 		now := in.attr
 		attr = &now
@@ -122,6 +123,7 @@ func (in *inode) reportLoss(err error) {
 func (in *inode) reportLossLocked(err error) {
 	in.fs.noteLoss(in.ino, err, false)
 	in.data.Lost(err)
+	in.closing.spoiled = true
 	in.noteLoss()
 }
 

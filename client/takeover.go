@@ -34,6 +34,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 	files := make([]*File, len(opens))
 	for i, o := range opens {
 		files[i] = newFile(fs.use(o.Ino), o.Cred, o.Flags, false)
+		files[i].in.noteChanged() // for all that this process knows
 		if o.Handle != 0 {
 			files[i].SetHandle(o.Handle)
 		}

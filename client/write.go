@@ -239,7 +239,7 @@ func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(dfs.Layo
 	if n == 0 {
 		return 0, false, false
 	}
-	in.data.KillSuid = in.data.KillSuid || kill
+	in.data.KillSuid, in.closing.changed = in.data.KillSuid || kill, true
 	d, end := &in.data.Dirty, off+int64(n)
 	in.noteDirty(off, end)
 	// Submit each block of the file as soon as it is whole, while the program writes on.

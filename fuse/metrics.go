@@ -48,6 +48,7 @@ const (
 	opLseek
 	opRelease
 	opIoctl
+	opWatch
 	opCount
 )
 
@@ -55,7 +56,7 @@ var opNames = [opCount]string{
 	"lookup", "getattr", "setattr", "readlink", "symlink", "mknod", "mkdir", "unlink", "rmdir", "rename", "link",
 	"open", "create", "read", "write", "flush", "fsync", "opendir", "readdir", "readdirplus",
 	"fsyncdir", "statfs", "statx", "getxattr", "setxattr", "listxattr", "removexattr", "getlk", "setlk", "setlkw", "tmpfile",
-	"fallocate", "copyfilerange", "lseek", "release", "ioctl",
+	"fallocate", "copyfilerange", "lseek", "release", "ioctl", "watch",
 }
 
 // opMetrics counts the requests of one kind.

@@ -32,6 +32,9 @@ var hasSELinux = sync.OnceValue(func() bool {
 
 // GetXAttr returns an extended attribute. An empty buffer asks for its size.
 func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string, dest []byte) (size uint32, status gofuse.Status) {
+	if question, ok := strings.CutPrefix(name, dfs.XattrEvents); ok {
+		return fs.watch(cancel, header, question, dest)
+	}
 	r := fs.begin(opGetXattr, cancel, header)
 	defer r.end(&status)
 	ino := fs.ino(header.NodeId)

@@ -24,8 +24,18 @@ func Apply(t Table, c Command) (Reply, error) {
 // Apply is the function Apply, without reading again what the memo has.
 func (m *Memo) Apply(t Table, c Command) (Reply, error) { return m.apply(t, &c, row.HashName) }
 
+// ApplyNoting is Apply, and adds the events of the command to notes.
+func (m *Memo) ApplyNoting(t Table, c Command, notes *Notes) (Reply, error) {
+	notes.begin(c.Op)
+	return m.applyNoting(t, &c, row.HashName, notes)
+}
+
 func (m *Memo) apply(t Table, c *Command, hash func(string) uint64) (Reply, error) {
-	tx := &tx{t: t, memo: m, c: c, v: View{Rows: t, Hash: hash, joined: &m.joined}}
+	return m.applyNoting(t, c, hash, nil)
+}
+
+func (m *Memo) applyNoting(t Table, c *Command, hash func(string) uint64, notes *Notes) (Reply, error) {
+	tx := &tx{t: t, memo: m, notes: notes, c: c, v: View{Rows: t, Hash: hash, joined: &m.joined}}
 	if c.Op == nil {
 		return Reply{Errno: dfs.EINVAL}, nil
 	}
@@ -172,7 +182,10 @@ func (tx *tx) finish(rep Reply) (Reply, error) {
 	if err := versions.MarkHollow(tx.t, tx.t, tx.inodes, tx.anyInode); err != nil {
 		return Reply{}, err
 	}
-	return rep, tx.flush()
+	if err := tx.flush(); err != nil {
+		return Reply{}, err
+	}
+	return rep, tx.noteEvents(rep)
 }
 
 // restricted refuses what the session may not do.

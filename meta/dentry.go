@@ -69,6 +69,7 @@ func (tx *tx) addName(b *bucket, name string, in *row.Inode) error {
 		i++
 	}
 	b.List = slices.Insert(b.List, i, e)
+	tx.noteName(b, name, 0, in.Ino)
 	if err := tx.saveBucket(b); err != nil {
 		return err
 	}
@@ -82,6 +83,7 @@ func (tx *tx) addName(b *bucket, name string, in *row.Inode) error {
 func (tx *tx) setName(b *bucket, i int, in *row.Inode) error {
 	old := b.List[i]
 	b.List[i].Ino, b.List[i].Mode = in.Ino, in.Type()
+	tx.noteName(b, old.Name, old.Ino, in.Ino)
 	if err := tx.saveBucket(b); err != nil {
 		return err
 	}
@@ -100,6 +102,7 @@ func (tx *tx) setName(b *bucket, i int, in *row.Inode) error {
 func (tx *tx) removeName(b *bucket, i int) error {
 	old := b.List[i]
 	b.List = slices.Delete(b.List, i, i+1)
+	tx.noteName(b, old.Name, old.Ino, 0)
 	if err := tx.saveBucket(b); err != nil {
 		return err
 	}

@@ -80,6 +80,7 @@ func (tx *tx) addMarker(k *versions.Key, dir *row.Inode) (_ Reply, err error) {
 	}
 	err = k.Push(tx.t, o, tx.c.Time)
 	in.S3.Versions = row.VersionMarks{Bucket: k.Bucket, Key: k.Text, ID: o.ID}
+	tx.noteMarker(o.ID)
 	return Reply{Copied: uint64(o.ID | object.MarkerBit)}, err
 }
 

@@ -41,7 +41,8 @@ type tx struct {
 	t      Table
 	keeper *keeper // t while there are snapshots, else nil
 	memo   *Memo
-	v      View // of t
+	notes  *Notes // nil: the command makes no events
+	v      View   // of t
 	c      *Command
 	tally  *row.Tally // of the command's session; nil for commands of the masters
 	counts row.Counts // what the command adds to the counters
@@ -68,16 +69,8 @@ const inodesLinear = 8
 // inode reads an inode; nil when there is none. It returns the same value for the same number, so that an operation
 // with one folder as both parents sees its own changes.
 func (tx *tx) inode(ino dfs.Ino) (*row.Inode, error) {
-	if tx.byIno != nil {
-		if in := tx.byIno[ino]; in != nil {
-			return in, nil
-		}
-	} else {
-		for _, in := range tx.inodes {
-			if in.Ino == ino {
-				return in, nil
-			}
-		}
+	if in := tx.loaded(ino); in != nil {
+		return in, nil
 	}
 	in, err := tx.v.InodeRow(ino)
 	if err == nil && in != nil && tx.tally != nil && tx.tally.Area != 0 {
@@ -89,8 +82,22 @@ func (tx *tx) inode(ino dfs.Ino) (*row.Inode, error) {
 	if in != nil {
 		tx.read(in)
 		tx.keep(in)
+		err = tx.noteFolder(in)
 	}
-	return in, nil
+	return in, err
+}
+
+// loaded returns an inode that the command has read or made, or nil.
+func (tx *tx) loaded(ino dfs.Ino) *row.Inode {
+	if tx.byIno != nil {
+		return tx.byIno[ino]
+	}
+	for _, in := range tx.inodes {
+		if in.Ino == ino {
+			return in
+		}
+	}
+	return nil
 }
 
 // read notes what snapshots and quotas have to know of an inode before it changes.
@@ -134,7 +141,7 @@ func (tx *tx) dir(ino dfs.Ino) (*row.Inode, error) {
 // change marks an inode as changed now.
 func (tx *tx) change(in *row.Inode) {
 	in.Changed(tx.c.Time)
-	in.Dirty = true
+	in.Dirty, in.Touched = true, true
 }
 
 // changeDir marks a folder as changed, with the changes of its numbers of entries and subfolders.

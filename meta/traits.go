@@ -140,6 +140,10 @@ func (o *Access) traits(*Footprint) Traits {
 	return Traits{Level: format.Initial, Bytes: 24 * len(o.Inodes), Quiet: true}
 }
 
+func (o *Closed) traits(*Footprint) Traits {
+	return Traits{Level: format.Feed, Bytes: 24 * len(o.Files), Quiet: true}
+}
+
 // Bytes of files.
 
 func (o *Commit) traits(f *Footprint) Traits {

@@ -15,7 +15,7 @@ func groupByTask(root *cobra.Command) {
 		{"Manage servers and redundancy", "servers disks master policy check drill meta"},
 		{"Get files and space back", "snapshot trash diff log purge free-space"},
 		{"Copy to and from other places", "backup mirror import"},
-		{"Work with files", "clone remove du cache lock"},
+		{"Work with files", "clone remove du watch cache lock"},
 		{"Control access and tenants", "auth quota s3 volumes"},
 	} {
 		root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})

@@ -71,6 +71,7 @@ func newCommand() *cobra.Command {
 		newPage(g),
 		newTop(g),
 		newTrace(g),
+		newWatch(g),
 		newDoctor(g),
 		newDebug(g),
 		newServers(g),

@@ -175,6 +175,12 @@ func (d *deltas) forgetIdle() {
 	maps.DeleteFunc(d.pairs, func(_ delta.Key, p *pair) bool { return p.callers == 0 && time.Since(p.left) > pairIdle })
 }
 
+// AddBacklinks has the old inodes below a folder get their backlinks soon. The change feed needs them too.
+func (l *Leader) AddBacklinks(top dfs.Ino) {
+	l.deltas.unhinted.Add(top)
+	l.deltas.fill.Wake()
+}
+
 // addBacklinks walks the trees in which a delta has met inodes from below format.Backlinks, so that later deltas are cheap.
 func (d *deltas) addBacklinks() {
 	filled := map[dfs.Ino]time.Time{}

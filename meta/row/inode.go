@@ -229,6 +229,8 @@ type Inode struct {
 	InPlace bool   // the change is nothing that a snapshot has to keep
 	SameID  bool   // the name that the command adds shares the id of its version
 	Edited  bool   // the command has ended its digest
+	Touched bool   // the command has changed what programs see of it, beside the entries of a folder
+	Wrote   bool   // it has changed its bytes or its size
 	Charged Charge // what quotas have counted of it
 }
 
@@ -456,6 +458,7 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 // NewBytes notes that the command changes the bytes or the size of a file. No ETag outlives them.
 func (in *Inode) NewBytes() {
 	in.Written, in.S3.Digest, in.Edited = 0, object.Digest{}, in.Edited || in.S3.Digest.ETag != ""
+	in.Wrote = true
 }
 
 // DatedBytes is the size from which a file has the time of its last write. Smaller ones never age, and most rows are theirs.

@@ -17,6 +17,7 @@ import (
 	"dfs/meta/clients/opens"
 	"dfs/meta/data/repair"
 	"dfs/meta/data/rewrite"
+	"dfs/meta/feed"
 	"dfs/meta/history"
 	"dfs/meta/integrity/autobackup"
 	"dfs/meta/integrity/check"
@@ -60,13 +61,14 @@ type leadership struct {
 	volumes     *volumes.Leader
 	mirrors     *mirrors.Leader
 
-	history  *history.Keeper
-	quotas   *quota.Keeper
-	counters leader.Summary[meta.Counters] // see totals
-	restarts restarts
-	silent   repair.Silent
-	watchers watchers
-	copied   atomic.Pointer[copiedServer]
+	history     *history.Keeper
+	quotas      *quota.Keeper
+	counters    leader.Summary[meta.Counters] // see totals
+	restarts    restarts
+	silent      repair.Silent
+	watchers    watchers
+	feedWaiters *feed.Waiters
+	copied      atomic.Pointer[copiedServer]
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
@@ -123,6 +125,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.jobs.Run()
 	l.volumes.Run()
 	l.mirrors.Run()
+	l.Go(func() { l.feedWaiters.Run(ctx, s.feedRows) })
 	l.Go(func() { endIfShutOut(s, watchSuperseded(ctx, s.group)) })
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.autoBackups.Run,

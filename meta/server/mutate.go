@@ -146,6 +146,9 @@ func (m *mutation) decode(ctx context.Context) error {
 		if err != nil {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
+		if x.GetClosed() != nil && l.s.node.Level() < format.Feed {
+			return status.Errorf(codes.InvalidArgument, "a report of closed files needs format level %d", format.Feed)
+		}
 		m.wanted = append(m.wanted, x.Wanted[:min(len(x.Wanted), wantedMax-len(m.wanted))]...)
 		if policy, ok := op.(*meta.SetPolicy); ok {
 			refused, err := l.keeper.PrepareLayout(ctx, policy.Layout, policy.KeepTimes)

@@ -92,6 +92,12 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 			access.Times[i] = rpc.TimeFromProto(t)
 		}
 		return access, nil
+	case *metapb.Mutation_Closed:
+		closed := &meta.Closed{}
+		for _, f := range op.Closed.GetFiles() {
+			closed.Files = append(closed.Files, meta.ClosedFile{Ino: dfs.Ino(f.GetIno()), UID: f.GetUid()})
+		}
+		return closed, group.Bound("closed files", len(closed.Files), accessMax)
 	case *metapb.Mutation_GrantIds:
 		return &meta.GrantIDs{Inodes: op.GrantIds.Inodes, Chunks: op.GrantIds.Chunks}, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"dfs/meta/data/classes"
 	"dfs/meta/data/repair"
 	"dfs/meta/data/rewrite"
+	"dfs/meta/feed"
 	"dfs/meta/history"
 	"dfs/meta/jobs"
 	"dfs/meta/jobs/claims"
@@ -63,6 +64,7 @@ func (l *leadership) addParts() {
 			return cmp.Or(l.objects.Reseal(ctx, to...), l.mirrors.Reseal(to...)) // after a failure, as few secrets as possible keep the old seal
 		},
 	})
+	l.feedWaiters = feed.NewWaiters(s.node.Events())
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, SetConfig: audited{l.s}.SetConfig, EndSession: l.closeSession, LeftGroups: l.objects.LeftGroups})
 	l.subvolumes.Refuse = l.mirrors.RefuseBoundary

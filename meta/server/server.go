@@ -115,6 +115,7 @@ type Config struct {
 	UnevenAfter  time.Duration // a server has clearly less room than its share for this long before the shares change; 0: 10 min
 	RepairAfter  time.Duration // a server that is down for this long is replaced; 0: 10 min
 	BackupEvery  time.Duration // between copies of the metadata on chunk servers; 0: 1 h
+	FeedBytes    int           // of the latest events; 0: feed.DefaultBytes
 	Level        uint32        // format level that this master understands; 0: meta.Level
 }
 
@@ -122,6 +123,7 @@ type Config struct {
 type Server struct {
 	metapb.UnimplementedMetaServer
 	metapb.UnimplementedClusterServer
+	metapb.UnimplementedFeedServer
 	adminpb.UnimplementedAdminServer
 	*daemon.Life
 
@@ -252,7 +254,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.cfg.Now = s.group.Guard().Now // only the guard reads the machine's clock, which may be wrong
 	if err := s.startNode(ctx, replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, LogFS: s.logDisk, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
-		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.Committed,
+		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), FeedBytes: s.cfg.FeedBytes, Level: s.cfg.Level, Committed: s.scatter.Committed,
 	}); err != nil {
 		return err
 	}
@@ -282,6 +284,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.grpc.Secure(s.certs.Ring(), guard{s})
 	metapb.RegisterMetaServer(overdue{s.grpc, s.logger}, s)
 	metapb.RegisterClusterServer(s.grpc, s)
+	metapb.RegisterFeedServer(s.grpc, s)
 	metapb.RegisterObjectsServer(s.certs.Announcing(s.grpc), objectsService(s))
 	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
 	mirrorpb.RegisterMirrorsServer(s.grpc, mirrorsService(s))

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/protocol/format"
 	"dfs/meta"
 	"dfs/meta/clients/lease"
 	"dfs/meta/data/repair"
@@ -96,6 +97,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	id := dfs.SessionID(req.Session)
 	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
 	out.Tight, out.Exhausted = l.history.SpaceIsTight(), s.space.last.Load() > 0
+	out.TakesClosed = s.node.Level() >= format.Feed
 	out.Starts, out.LastChange = s.hearing.Load().Progress()
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions

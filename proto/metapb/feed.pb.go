@@ -188,7 +188,7 @@ func (x *ReadFeedRequest) GetBucket() *Scope {
 
 type ReadFeedReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // EINVAL: it is no cursor; ENOENT: the folder is gone; ENXIO: the bucket has no folder; EACCES
+	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // EOPNOTSUPP: the format level is too low; EINVAL: it is no cursor; ENOENT: the folder is gone; ENXIO: the bucket has no folder; EACCES
 	Events        []*FeedEvent           `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	Cursor        string                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`                         // for the next request. It also advances without events
 	TimeNanos     int64                  `protobuf:"varint,4,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // of the cursor: the leader's clock at the last change before it, or later
@@ -270,6 +270,7 @@ type FeedEvent struct {
 	Replaced      uint64                 `protobuf:"varint,11,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	MovedIn       bool                   `protobuf:"varint,12,opt,name=moved_in,json=movedIn,proto3" json:"moved_in,omitempty"`
 	Object        *FeedObject            `protobuf:"bytes,13,opt,name=object,proto3" json:"object,omitempty"` // only for the reader of a bucket
+	Gap           bool                   `protobuf:"varint,14,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,6 +396,13 @@ func (x *FeedEvent) GetObject() *FeedObject {
 	return nil
 }
 
+func (x *FeedEvent) GetGap() bool {
+	if x != nil {
+		return x.Gap
+	}
+	return false
+}
+
 type FeedName struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Folder uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
@@ -454,8 +462,8 @@ type FeedObject struct {
 	Etag          string                 `protobuf:"bytes,1,opt,name=etag,proto3" json:"etag,omitempty"`        // without quotes
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // object.VersionID; 0: the bucket has no versions
 	Marker        bool                   `protobuf:"varint,3,opt,name=marker,proto3" json:"marker,omitempty"`   // REMOVED: the key has got a delete marker, whose id is version
-	Old           bool                   `protobuf:"varint,4,opt,name=old,proto3" json:"old,omitempty"`         // REMOVED: an old version or a delete marker has gone, and the current object is as it was
-	Put           bool                   `protobuf:"varint,5,opt,name=put,proto3" json:"put,omitempty"`         // CREATED, CLOSED: a gateway has published the object. Only then is a folder CLOSED
+	Old           bool                   `protobuf:"varint,4,opt,name=old,proto3" json:"old,omitempty"`         // REMOVED: this version or delete marker has gone for good
+	Put           bool                   `protobuf:"varint,5,opt,name=put,proto3" json:"put,omitempty"`         // it is the result of a PUT or a DELETE. Only then is a folder CLOSED
 	Origin        uint32                 `protobuf:"varint,6,opt,name=origin,proto3" json:"origin,omitempty"`   // with put: object.Origin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -554,7 +562,7 @@ const file_feed_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x03(\v2\x16.dfs.meta.v1.FeedEventR\x06events\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
-	"time_nanos\x18\x04 \x01(\x03R\ttimeNanos\"\x83\x04\n" +
+	"time_nanos\x18\x04 \x01(\x03R\ttimeNanos\"\x95\x04\n" +
 	"\tFeedEvent\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.dfs.meta.v1.FeedEvent.KindR\x04kind\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x1d\n" +
@@ -570,7 +578,8 @@ const file_feed_proto_rawDesc = "" +
 	" \x01(\v2\x15.dfs.meta.v1.FeedNameR\x04from\x12\x1a\n" +
 	"\breplaced\x18\v \x01(\x04R\breplaced\x12\x19\n" +
 	"\bmoved_in\x18\f \x01(\bR\amovedIn\x12/\n" +
-	"\x06object\x18\r \x01(\v2\x17.dfs.meta.v1.FeedObjectR\x06object\"j\n" +
+	"\x06object\x18\r \x01(\v2\x17.dfs.meta.v1.FeedObjectR\x06object\x12\x10\n" +
+	"\x03gap\x18\x0e \x01(\bR\x03gap\"j\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04NONE\x10\x00\x12\v\n" +
 	"\aCREATED\x10\x01\x12\v\n" +

@@ -28,7 +28,7 @@ const (
 //
 // Feed tells readers what has changed below a folder. It grants no lease, and recalls none. See docs/internals/feed.md.
 type FeedClient interface {
-	// ReadFeed returns the events after a cursor. If there are none it waits for one, for some seconds at most.
+	// ReadFeed returns the events after a cursor. If there are none it waits for one, for 20 seconds at most.
 	ReadFeed(ctx context.Context, in *ReadFeedRequest, opts ...grpc.CallOption) (*ReadFeedReply, error)
 }
 
@@ -56,7 +56,7 @@ func (c *feedClient) ReadFeed(ctx context.Context, in *ReadFeedRequest, opts ...
 //
 // Feed tells readers what has changed below a folder. It grants no lease, and recalls none. See docs/internals/feed.md.
 type FeedServer interface {
-	// ReadFeed returns the events after a cursor. If there are none it waits for one, for some seconds at most.
+	// ReadFeed returns the events after a cursor. If there are none it waits for one, for 20 seconds at most.
 	ReadFeed(context.Context, *ReadFeedRequest) (*ReadFeedReply, error)
 	mustEmbedUnimplementedFeedServer()
 }

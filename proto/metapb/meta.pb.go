@@ -2166,7 +2166,7 @@ type HeartbeatReply struct {
 	Starts           string                 `protobuf:"bytes,20,opt,name=starts,proto3" json:"starts,omitempty"`                                              // the last starts of all masters, as in the setting of that name
 	Tight            bool                   `protobuf:"varint,21,opt,name=tight,proto3" json:"tight,omitempty"`                                               // the chunk servers may lack space for the writes that clients have buffered
 	Exhausted        bool                   `protobuf:"varint,22,opt,name=exhausted,proto3" json:"exhausted,omitempty"`                                       // full, and the masters are about to take no commit at all
-	Watched          bool                   `protobuf:"varint,23,opt,name=watched,proto3" json:"watched,omitempty"`                                           // a reader of the feed waits for closed files, so write them back at once
+	TakesClosed      bool                   `protobuf:"varint,23,opt,name=takes_closed,json=takesClosed,proto3" json:"takes_closed,omitempty"`                // the format level allows for Mutation.closed
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2341,9 +2341,9 @@ func (x *HeartbeatReply) GetExhausted() bool {
 	return false
 }
 
-func (x *HeartbeatReply) GetWatched() bool {
+func (x *HeartbeatReply) GetTakesClosed() bool {
 	if x != nil {
-		return x.Watched
+		return x.TakesClosed
 	}
 	return false
 }
@@ -9759,7 +9759,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
 	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
-	"\astriped\x18\x0e \x03(\x04R\astriped\"\x9d\x05\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\"\xa6\x05\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9787,8 +9787,8 @@ const file_meta_proto_rawDesc = "" +
 	"lastChange\x12\x16\n" +
 	"\x06starts\x18\x14 \x01(\tR\x06starts\x12\x14\n" +
 	"\x05tight\x18\x15 \x01(\bR\x05tight\x12\x1c\n" +
-	"\texhausted\x18\x16 \x01(\bR\texhausted\x12\x18\n" +
-	"\awatched\x18\x17 \x01(\bR\awatchedJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
+	"\texhausted\x18\x16 \x01(\bR\texhausted\x12!\n" +
+	"\ftakes_closed\x18\x17 \x01(\bR\vtakesClosedJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +

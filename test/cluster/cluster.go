@@ -69,6 +69,7 @@ type Options struct {
 	Level          uint32        // format level at the start; 0: the newest
 	Reserve        uint64        // bytes of each disk of a chunk server that stay free; 0: their default
 	Memory         uint64        // of each master; 0: their default
+	FeedBytes      int           // of each master; 0: their default
 	ClientsRest    time.Duration // client.Config.RestAfter
 	// Crowd makes the connections in memory small, and each seems to come from another machine.
 	Crowd bool
@@ -339,7 +340,7 @@ func (c *Cluster) startMaster(m *master) {
 		cfg.Join = m.join
 	}
 	m.metrics = prometheus.NewRegistry()
-	cfg.Memory, cfg.Registry = c.o.Memory, m.metrics
+	cfg.Memory, cfg.FeedBytes, cfg.Registry = c.o.Memory, c.o.FeedBytes, m.metrics
 	s, err := metaserver.Start(context.Background(), cfg)
 	if err != nil {
 		c.t.Fatalf("%s: %v", m.name, err)

@@ -61,7 +61,7 @@ func TestUsersReadWhatTheModelAllows(t *testing.T) {
 			// One round of another seed may find no use for a kind.
 			for _, what := range append(rights.Kinds(), "steps refused", "reads refused: closed since",
 				"reads allowed: today", "reads allowed: snapshot", "reads allowed: trash",
-				"reads refused: today", "reads refused: snapshot", "reads refused: trash") {
+				"reads refused: today", "reads refused: snapshot", "reads refused: trash", "events shown", "events hidden") {
 				if counts[what] == 0 && (seed == 1 || rounds >= 5) {
 					t.Errorf("the run had no case of %q", what)
 				}

@@ -1,6 +1,7 @@
 package rights
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -47,6 +48,7 @@ type world struct {
 	serial  int               // makes names and bytes unique
 	changed time.Time         // when the last step ended
 	known   map[string]string // by path: what the last check expected
+	feed    feed
 
 	mu     sync.Mutex
 	counts map[string]int // +checklocks:mu
@@ -108,6 +110,9 @@ func (w *world) run(rounds int) error {
 		return err
 	}
 	for range rounds {
+		if err := w.beginEvents(); err != nil {
+			return err
+		}
 		if err := w.grow(); err != nil {
 			return err
 		}
@@ -126,7 +131,7 @@ func (w *world) run(rounds int) error {
 			if err := errors.Join(w.make(deck[i], m), w.tidy()); err != nil {
 				return err
 			}
-			if err := w.check(w.Thorough); err != nil {
+			if err := cmp.Or(w.check(w.Thorough), w.checkEvents()); err != nil {
 				return fmt.Errorf("after %s: %w", m.text, err)
 			}
 		}
@@ -161,6 +166,7 @@ func (w *world) make(k kind, m *move) error {
 			n.ino, n.today = w.inode(n.path()), nil
 		}
 	}
+	w.noteListable()
 	for _, s := range w.snapshots {
 		s.noteOpened()
 	}

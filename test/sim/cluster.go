@@ -230,7 +230,7 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 			return mover{client.Packer{FS: fs}, &c.rewritten}, err
 		},
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery, RestAfter: restAfter,
-		Buckets: c.groups, Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),
+		FeedBytes: c.feedBytes, Buckets: c.groups, Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),
 		Security: c.security.mode, Token: c.security.token,
 	}
 	if c.rests {

@@ -47,7 +47,10 @@ type run struct {
 	controller *controller // nil: the run has no volumes
 	cloner     *cloner     // nil: the run has no clones and removals
 	archiver   *archiver   // nil: the run has one class of servers, and no aging
-	witness    *witness    // nil: the run is no bad day
+	shuffles   bool        // a program changes a tree in all ways, and readers follow it
+	feedBytes  int         // of each master; 0: the default
+	followers  []*follower
+	witness    *witness // nil: the run is no bad day
 	cluster    *cluster
 	over       atomic.Bool
 	skewed     atomic.Bool    // the wall clock of a master was wrong
@@ -220,6 +223,8 @@ func (r *run) do(t *testing.T) {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
 	}
 	r.controller = r.newController()
+	defer r.endFollowers()
+	r.beginFollowers()
 	r.faults = r.plan(rng)
 	if r.fills {
 		r.faults = r.withFullDisks(r.faults)
@@ -241,6 +246,9 @@ func (r *run) do(t *testing.T) {
 	}
 	if r.archiver != nil {
 		wg.Go(r.archiver.work)
+	}
+	if r.shuffles {
+		wg.Go(func() { r.shuffle(r.began.Add(r.length)) })
 	}
 	for _, f := range r.faults {
 		wg.Go(func() {
@@ -316,6 +324,7 @@ func (r *run) end(rng *rand.Rand) {
 		}
 	}
 	r.chores.Wait()
+	r.checkFollowers() // before the power goes, after which they would list everything anew
 	if !r.failed() && len(r.model.thieves()) > 0 {
 		time.Sleep(2 * c.ttl) // clients that have lost their session notice it
 	}

@@ -14,10 +14,10 @@ type row struct {
 
 // Lists that many rows share.
 const (
-	basics  = ". internal/base/* internal/wait "                                            // all but the vocabulary and pure code
-	wire    = basics + "object/* auth placement rpc proto/* internal/protocol/* "           // what talks to other programs
-	machine = "meta meta/row meta/versions meta/query "                                     // the state machine, and reads of it
-	master  = wire + machine + "meta/store meta/raft/* meta/integrity/guard internal/disk " // what runs on each master
+	basics  = ". internal/base/* internal/wait "                                                      // all but the vocabulary and pure code
+	wire    = basics + "object/* auth placement rpc proto/* internal/protocol/* "                     // what talks to other programs
+	machine = "meta meta/row meta/versions meta/query "                                               // the state machine, and reads of it
+	master  = wire + machine + "meta/store meta/feed meta/raft/* meta/integrity/guard internal/disk " // what runs on each master
 	leading = master + "gossip meta/leader meta/clients/lease meta/jobs/* meta/data/repair internal/cli/input internal/cli/text internal/transfer/* "
 	inner   = wire + "client/journal client/internal/lifecycle internal/activity internal/receipt " // the parts of the client
 	program = wire + "client client/append client/diskcache client/fetch client/files client/journal client/objects fuse internal/* "
@@ -39,6 +39,7 @@ var table = []row{
 	{"meta", ". object meta/row meta/versions internal/base/invariant internal/protocol/access internal/protocol/format internal/protocol/timeline internal/transfer/staging"},
 	{"meta/history/exposure", ". object/* internal/base/subtree internal/protocol/access proto/adminpb"},
 	{"meta/query", machine + ". object meta/history/exposure internal/base/subtree internal/protocol/access internal/protocol/format internal/transfer/omission"},
+	{"meta/feed", basics + machine + "object proto/metapb internal/protocol/access internal/protocol/timeline internal/transfer/staging"},
 	{"meta/store", basics + "meta internal/disk"},
 
 	// The masters. Where two groups need each other, one names only the packages that it needs.
@@ -69,7 +70,7 @@ var table = []row{
 	{"client/internal/session", inner + "client/internal/clockskew internal/daemon/probe"},
 	{"client/internal/kernel", inner + "client/internal/data client/internal/lease"},
 	{"client/internal/queue client/internal/quota", inner + "client/internal/lease client/internal/session internal/mount/yield"},
-	{"client/internal/locks client/internal/atime", inner + "client/internal/lease client/internal/queue client/internal/session"},
+	{"client/internal/locks client/internal/atime client/internal/closes", inner + "client/internal/lease client/internal/queue client/internal/session"},
 	{"client/internal/*", inner + "client/append client/fetch"},
 	{"client/append", wire + "chunk/code client/journal internal/activity"},
 	{"client/diskcache", wire + "internal/disk"},

@@ -187,6 +187,18 @@ func (q *Queue) Flush(ctx context.Context) error {
 	return q.flushLocked(ctx, q.added)
 }
 
+// Await is Flush for a caller that is in no hurry: the changes go when they would have gone anyway.
+func (q *Queue) Await(ctx context.Context) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for target := q.added; q.done < target; {
+		if err := q.progress.Wait(ctx, &q.mu); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // FlushRemovals is Flush up to the last change that takes the last name of an inode.
 func (q *Queue) FlushRemovals(ctx context.Context) error {
 	q.mu.Lock()

@@ -139,5 +139,6 @@ const (
 	Webhooks              = 14 // the state has webhooks and their subscriptions, and Publish names the request that it is for
 	TrustRules            = 14 // an access key can trust the tokens of an OpenID Connect issuer
 	GrantOrder            = 14 // tokens, certificates, S3 keys and buckets record their place among the snapshots
+	Feed                  = 14 // sessions report the files that they have closed, and the masters serve the change feed
 	ClosingFoldersOutside = 14 // a limited session can remove a folder that is closed by one outside its subvolume
 )

@@ -15,6 +15,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/feed"
 	"dfs/meta/store"
 )
 
@@ -90,9 +91,12 @@ func (n *Node) applyEntries(job applyJob) error {
 	commit := func() error {
 		b := batch
 		batch = nil
+		n.events.Append(n.notes.Events)
 		if err := n.commit(b, p, &changes); err != nil {
 			return err
 		}
+		n.events.Publish(p.Index, len(n.notes.Events) > 0)
+		n.notes.Clear()
 		n.storage.position.Store(&store.Position{Index: p.Index, Term: p.Term, Time: p.Time, ConfState: p.ConfState})
 		if n.raised {
 			n.raised = false
@@ -130,6 +134,7 @@ func (n *Node) applyEntries(job applyJob) error {
 			continue // of a new leader
 		}
 		a, latest, err := n.applyBatch(table, e.GetData())
+		n.notes.EndEntry(e.GetIndex())
 		if err != nil {
 			return atEntry(e.GetIndex(), err)
 		}
@@ -168,8 +173,10 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 	}()
 	a = answered{id: id, replies: make([]meta.Reply, len(commands))}
 	apply := n.cfg.apply
-	if apply == nil {
+	if apply == nil && n.events == nil { // a survivor replays its log, and has no readers
 		apply = n.memo.Apply
+	} else if apply == nil {
+		apply = func(t meta.Table, c meta.Command) (meta.Reply, error) { return n.memo.ApplyNoting(t, c, &n.notes) }
 	}
 	for i := range commands {
 		c = commands[i]
@@ -191,6 +198,9 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 	}
 	return a, latest, nil
 }
+
+// Events returns the latest events of the commands that this process has applied.
+func (n *Node) Events() *feed.Log { return n.events }
 
 // TrashGrowth returns what the commands that this process has applied have added to the trash. No row has the size of the
 // trash, and a count reads all of it.
@@ -272,6 +282,7 @@ func isAt(p store.Position, s *raftpb.Snapshot) bool {
 }
 
 func (n *Node) installRows(snapshot *raftpb.Snapshot) error {
+	n.events.Restart(snapshot.GetMetadata().GetIndex())
 	p, err := n.store.Install()
 	if err != nil {
 		return err

@@ -254,6 +254,10 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		p.Op = &logpb.Command_CopyRange{CopyRange: &logpb.CopyRange{From: uint64(op.From), FromOff: op.FromOff, To: uint64(op.To), ToOff: op.ToOff, Len: op.Len}}
 	case *meta.SetPolicy:
 		p.Op = &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Ino: uint64(op.Ino), Layout: uint32(op.Layout), KeepTimes: op.KeepTimes}}
+	case *meta.Closed:
+		p.Op = &logpb.Command_Closed{Closed: &logpb.Closed{Files: slice(op.Files, func(f meta.ClosedFile) *logpb.Closed_File {
+			return &logpb.Closed_File{Ino: uint64(f.Ino), Uid: f.UID}
+		})}}
 	case *meta.Access:
 		p.Op = &logpb.Command_Access{Access: &logpb.Access{Inos: slice(op.Inodes, func(i dfs.Ino) uint64 { return uint64(i) }), Times: slice(op.Times, timeToProto)}}
 	case *meta.GrantIDs:
@@ -353,6 +357,8 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		c.Op = &meta.CopyRange{From: dfs.Ino(o.From), FromOff: o.FromOff, To: dfs.Ino(o.To), ToOff: o.ToOff, Len: o.Len}
 	case *logpb.Command_SetPolicy:
 		c.Op = &meta.SetPolicy{Ino: dfs.Ino(op.SetPolicy.Ino), Layout: dfs.Layout(op.SetPolicy.Layout), KeepTimes: op.SetPolicy.KeepTimes}
+	case *logpb.Command_Closed:
+		c.Op = &meta.Closed{Files: slice(op.Closed.Files, func(f *logpb.Closed_File) meta.ClosedFile { return meta.ClosedFile{Ino: dfs.Ino(f.Ino), UID: f.Uid} })}
 	case *logpb.Command_Access:
 		c.Op = &meta.Access{Inodes: slice(op.Access.Inos, func(i uint64) dfs.Ino { return dfs.Ino(i) }), Times: slice(op.Access.Times, timeFromProto)}
 	case *logpb.Command_GrantIds:

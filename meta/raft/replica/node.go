@@ -23,6 +23,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/feed"
 	"dfs/meta/store"
 )
 
@@ -83,6 +84,7 @@ type Config struct {
 	SegmentBytes int64         // of the log's files; 0: SegmentBytes
 	Reserve      uint64        // bytes of the disk that the backlog leaves free; 0: 1 GiB
 	CacheBytes   int64         // of the rows; 0: store.CacheBytes
+	FeedBytes    int           // of the latest events; 0: feed.DefaultBytes
 
 	// Committed is called for each Commit that this node applies, and must not wait; may be nil.
 	Committed func(*meta.Commit)
@@ -136,6 +138,8 @@ type Node struct {
 	level     atomic.Uint32 // of the rows
 	raised    bool          // of the applier: the level changes within a batch
 	memo      meta.Memo     // of the applier
+	notes     meta.Notes    // of the applier
+	events    *feed.Log
 	incoming  chan struct{} // held while a snapshot is received
 	compactAt compaction
 	marks     marks
@@ -194,7 +198,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: cfg, logger: cfg.Logger, store: rows,
+		cfg: cfg, logger: cfg.Logger, store: rows, events: feed.NewLog(cmp.Or(cfg.FeedBytes, feed.DefaultBytes)),
 		proposals: make(chan *proposal, queueMax), received: newInbox(),
 		control: make(chan func()), incoming: make(chan struct{}, 1), applies: make(chan applyJob, applyQueueMax),
 		heard: map[uint64]int64{}, waiting: map[uint64][]*proposal{}, sendings: map[uint64]uint64{}, resends: map[uint64]resend{},
@@ -249,6 +253,7 @@ func (n *Node) open() error {
 		n.logger.Warn("the last record of the raft log was torn or damaged, and is restored from its second copy")
 	}
 	n.loadForked()
+	n.events.Restart(p.Index)
 	n.applied.set(p.Index)
 	n.raft, err = raft.NewRawNode(&raft.Config{
 		ID: uint64(n.cfg.ID), ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
