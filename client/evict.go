@@ -8,7 +8,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// evictLoop evicts the least recently used leases when there are too many, and those of inodes
+// evictLoop evicts leases when there are too many, and those of inodes
 // without a name.
 func (fs *FS) evictLoop() {
 	for trimmed, next := time.Now(), evictEvery; fs.leases.Evicting.Wait(fs.ctx, next); {

@@ -90,7 +90,7 @@ func (p *Follower) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest,
 		return 0, false
 	}
 	next = reply.Entries[len(reply.Entries)-1].Cookie
-	return next, next > req.Cookie && !reply.End && (!req.Hint || reply.Attr != nil && reply.Attr.Size <= max(predict.ListMost, p.Leases.Room()))
+	return next, next > req.Cookie && !reply.End && (!req.Hint || reply.Attr != nil && reply.Attr.Size <= max(predict.ListMost, lease.With(p.Leases, p.Leases.Room)))
 }
 
 // prefetchNext requests the next entries of a large folder, if a program looks names up in the order of its listing.

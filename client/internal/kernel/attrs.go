@@ -65,13 +65,7 @@ func (k *Cache) OwnPages(a *dfs.Attr, read bool) (shown dfs.Time, own bool) {
 		if n == nil || !n.Own || n.Recalled() {
 			return
 		}
-		if n.AsksOf != a.Mtime {
-			n.Asks, n.AsksOf = 0, a.Mtime
-		}
-		if read {
-			n.Asks++
-		}
-		shown, own = n.ShownMtime, n.Asks <= a.Size/askedBytes
+		shown, own = n.ShownMtime, n.CountAsks(a.Mtime, read) <= a.Size/askedBytes
 	})
 	return shown, own
 }

@@ -44,7 +44,7 @@ func (l *Table) Detach() {
 	}
 	if l.life.Clock() < until {
 		l.on.Detaching()
-		l.former.keep(l.order.All())
+		l.former.keep(l.order.byUse(), len(l.inodes))
 	}
 	l.Round++
 	for end := time.Now().Add(detachWait); l.anyPinned() && time.Now().Before(end); {
@@ -68,11 +68,12 @@ func (l *Table) replace(next func(old map[dfs.Ino]*Entry)) (dropped []dfs.Ino) {
 	defer l.mu.Unlock()
 	old := l.inodes
 	l.inodes, l.names, l.Evicted, l.kept = map[dfs.Ino]*Entry{}, 0, nil, nil
-	l.order.Init()
+	l.order = order{}
 	l.on.AllEnded()
 	for _, n := range old {
 		n.step(stepEnd)
 		n.Extents.Release()
+		n.older, n.newer = nil, nil // an open file that refers to one entry would keep them all
 	}
 	next(old)
 	l.News.Wake()
@@ -173,8 +174,7 @@ func (l *Table) keepLocked(at RequestTime, n *Entry, g *metapb.Lease) {
 	n.step(stepOf(&metapb.Lease{Exclusive: true, Stripes: n.Ranges})) // the new leader does not know the ranges
 	n.Serial, n.by, n.unlocked = g.Serial, at, g.Unlocked
 	n.Opened, n.Own, n.ShownMtime = false, false, dfs.Time{}
-	n.place = l.order.PushBack(n)
-	l.inodes[n.Ino] = n
+	l.insertLocked(n)
 	l.names += len(n.Names)
 }
 

@@ -159,7 +159,7 @@ func (l *Table) Target(ino dfs.Ino) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := l.UseLocked(ino); n != nil && n.Cached && n.Usable() && n.Attr.Nlink > 0 {
-		return n.target
+		return n.extras().target
 	}
 	return ""
 }
@@ -169,7 +169,7 @@ func (l *Table) SetTarget(ino dfs.Ino, target string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := l.inodes[ino]; n != nil {
-		n.target = target
+		n.setTarget(target)
 	}
 }
 
@@ -213,7 +213,7 @@ func (l *Table) FindPlaces(places map[dfs.Ino]activity.Place) {
 	}
 	for folder, n := range l.inodes {
 		for name, ino := range n.Names {
-			if _, wanted := places[ino]; wanted && n.files == nil {
+			if _, wanted := places[ino]; wanted && n.extras().files == nil {
 				places[ino] = activity.Place{Folder: folder, Name: name}
 			}
 			pause()

@@ -6,7 +6,7 @@
 //   - replyclock.go: a recall or a change makes the replies on their way stale;
 //   - lease.go, reply.go, attrcache.go: a reply is cached only if it is not stale and a lease covers it;
 //   - sentchange.go, queued.go, pin.go: changes under way, which a recall waits for;
-//   - recall.go, evict.go, attach.go: the three ways in which leases end;
+//   - recall.go, evict.go, attach.go: the three ways in which leases end; order.go only picks those to evict;
 //   - missed.go, former.go: stale entries, and the proof that makes their names count again.
 //
 // Entry.Names is the only cache of names. listingpages.go gives them an order, and snapshot.go keeps those of a snapshot there.

@@ -15,6 +15,9 @@ const (
 	evictShare = 16        // this part of the inodes is evicted when there are too many
 )
 
+// evictBatch returns how many inodes go at once from a full cache for so many. Most of the passing ones must stay.
+func evictBatch(inodes int) int { return min(inodes/evictShare, passingMax/8) }
+
 // bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
 // the leader counts them until it hears of the eviction.
 func (l *Table) bounds() (inodes, names int) {
@@ -22,9 +25,14 @@ func (l *Table) bounds() (inodes, names int) {
 	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
 }
 
-// Room returns how many inodes the client caches.
+// Room returns how many new inodes the client can cache at once.
+//
+// +checklocks:l.mu
 func (l *Table) Room() uint64 {
 	inodes, _ := l.bounds()
+	if l.Crowded() {
+		inodes = passingRoom(inodes)
+	}
 	return uint64(inodes)
 }
 
@@ -34,7 +42,7 @@ func (l *Table) Room() uint64 {
 func (l *Table) WakeEvictLocked() {
 	nodesMax, namesMax := l.bounds()
 	if l.unevicted > nodesMax { // they are in use, and each try would pass them all
-		nodesMax = l.unevicted + l.unevicted/evictShare
+		nodesMax = l.unevicted + evictBatch(l.unevicted)
 	}
 	if len(l.inodes) > nodesMax || l.names > namesMax || len(l.Evicted) > ReturnsMax {
 		l.Evicting.Wake()
@@ -51,11 +59,14 @@ func (n *Entry) Idle() bool {
 // +checklocks:l.mu
 func (l *Table) Crowded() bool {
 	nodesMax, _ := l.bounds()
-	return len(l.inodes) >= nodesMax-2*nodesMax/evictShare
+	return len(l.inodes) >= nodesMax-2*evictBatch(nodesMax)
 }
 
-// LeastUsed lists the inodes to evict, the least recently used first. If there are too many names, it drops those of
+// LeastUsed lists the inodes to evict, by the table's order. If there are too many names, it drops those of
 // folders in the same order. Their leases stay, because the kernel may have names under them.
+//
+// For that reason Evict spares some folders of the list. The kernel should drop their listings all the same, since their files are
+// going: a walk that has a listing without attributes would look up each file on its own.
 func (l *Table) LeastUsed() (old []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,20 +76,23 @@ func (l *Table) LeastUsed() (old []dfs.Ino) {
 	}
 	excess := 0
 	if len(l.inodes) > nodesMax {
-		excess = len(l.inodes) - nodesMax + nodesMax/evictShare
+		excess = len(l.inodes) - nodesMax + evictBatch(nodesMax)
+		l.order.fit(nodesMax)
 	}
 	if l.names > namesMax {
 		namesMax -= namesMax / evictShare
 	}
-	for n := range l.order.All() {
-		if len(old) >= excess && l.names <= namesMax {
+	for n := range l.order.all() {
+		if excess <= 0 && l.names <= namesMax {
 			break
 		}
 		if l.names > namesMax && n.Idle() {
 			l.evictNames(n)
 		}
-		if len(old) < excess && l.evictable(n) {
-			old = append(old, n.Ino)
+		if excess > 0 && n.Idle() {
+			if old = append(old, n.Ino); l.evictable(n) {
+				excess--
+			}
 		}
 	}
 	return old
@@ -123,6 +137,7 @@ func (l *Table) EvictNameless(closed func([]dfs.Ino) []dfs.Ino) {
 //
 // +checklocks:l.mu
 func (l *Table) evictLocked(n *Entry) *metapb.Returned {
+	l.order.evicting(n)
 	l.RemoveLocked(n, n.Serial)
 	return &metapb.Returned{Ino: uint64(n.Ino), Serial: n.Serial}
 }
@@ -135,7 +150,7 @@ func (l *Table) RemoveLocked(n *Entry, serial uint64) {
 	l.on.Ending(n)
 	n.step(stepEnd)
 	l.names -= len(n.Names)
-	l.order.Remove(n.place)
+	l.order.remove(n)
 	delete(l.inodes, n.Ino)
 	n.Extents.Release()
 }

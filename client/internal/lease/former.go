@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -28,10 +27,13 @@ type former struct {
 	batch   int
 }
 
-// keep adds cached inodes. Their leases must be valid: an expired one may have newer attributes than names.
-func (f *former) keep(cached iter.Seq[*Entry]) {
+// formerMax bounds the inodes that the client copies aside. The next leader waits for that.
+const formerMax = 256 << 10
+
+// keep adds the last of count cached inodes. Their leases must be valid: an expired one may have newer attributes than names.
+func (f *former) keep(cached iter.Seq[*Entry], count int) {
 	for n := range cached {
-		if n.Cached && n.Idle() {
+		if count--; count < formerMax && n.Cached && n.Idle() {
 			if i, has := f.places[n.Ino]; has {
 				f.order[i] = nil
 			}
@@ -84,7 +86,7 @@ func (l *Table) Resume(x *Entry, at RequestTime) {
 	for name, ino := range x.Names {
 		l.SetName(n, name, ino)
 	}
-	if n.target = cmp.Or(n.target, x.target); x.Extents.IsWhole(n.Attr.Change) && !n.Extents.IsWhole(n.Attr.Change) {
+	if n.setTarget(x.extras().target); x.Extents.IsWhole(n.Attr.Change) && !n.Extents.IsWhole(n.Attr.Change) {
 		n.Extents.Release()
 		n.Extents = x.Extents
 	}

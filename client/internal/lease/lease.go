@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/client/internal/data"
 	"dfs/client/internal/lifecycle"
-	"dfs/internal/base/list"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -49,12 +47,12 @@ type Table struct {
 	revoked   bool        // the leader has said since that the session has no leases
 	beats     uint32      // counts heartbeats
 	clock     replyClock
-	busy      map[dfs.Ino]int // changes that the leader is making
-	Acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
-	stamped   dfs.Time        // the latest time that a change in memory got
-	lateParts uint64          // counts leases that went back between two parts of a write
+	busy      map[dfs.Ino]int32 // changes that the leader is making
+	Acquiring map[dfs.Ino]int   // requests for exclusive leases that are under way
+	stamped   dfs.Time          // the latest time that a change in memory got
+	lateParts uint64            // counts leases that went back between two parts of a write
 	inodes    map[dfs.Ino]*Entry
-	order     list.List[*Entry]  // the least recently used first
+	order     order
 	names     int                // cached names of all folders
 	Evicted   []*metapb.Returned // evicted leases that the leader has not heard of
 	unevicted int                // inodes that the last round of evictions has left
@@ -84,56 +82,9 @@ type Observer interface {
 	Resumed(folder dfs.Ino)             // its stale names count again
 }
 
-// Entry is an inode that this client has a lease on, with what is cached of it.
-type Entry struct {
-	// The lease.
-	Ino        dfs.Ino
-	mode, last Mode            // now, and as long as it was a lease
-	Ranges     *metapb.Stripes // the bytes of a range lease; they never change
-	Serial     uint64
-	since      RequestTime // when the lease came
-	by         RequestTime // of the reply that brought it last
-	recalls    int         // that are being answered
-	QuietSince int64       // when another client, or the leader for this one, may have changed the inode last
-	unlocked   bool        // when the lease became exclusive, no other client had locks or waited for one
-	Private    bool        // it has been exclusive since this client made the inode, so no other client has that open
-	Polled     bool        // see metapb.Lease
-	used       uint32      // leases.beats at the last use; of a stale folder, the requests for its changes
-	place      *list.Place
-
-	// What must end before the lease does.
-	Pins          int        // writes in progress
-	Parts         *MoreParts // a write whose next part is to come; no other session may see the file before
-	Queued        int        // queued changes of it
-	QueuedCommits int        // those that are commits: the client does not know the result before the reply
-	Busy          int        // changes of it that the leader is making, as in leases.busy
-	LocksUnsent   bool       // the leader does not have all locks that programs of this client have
-
-	// What it covers.
-	Cached  bool                      // attr is set
-	Leaf    bool                      // it is no folder; this holds also while attr is not cached
-	Attr    dfs.Attr                  // with all queued changes, without uncommitted bytes
-	Names   map[string]dfs.Ino        // cached names in a folder; 0: the name is absent
-	entries int                       // names that are not absent
-	page    *listingPage              // the order of some of them; may be nil
-	files   map[dfs.Ino]*SnapshotFile // under the lease on a snapshot: see snapshot.go
-	target  string                    // of a symlink; empty: not cached
-	Extents data.Kept
-	Unread  bool // they were prefetched, and no program has used them yet
-
-	// What the kernel has got under it.
-	Opened     bool     // it was opened under this lease, so the kernel's pages are valid
-	Own        bool     // the file was made or emptied under this lease, and no write since was lost
-	Sized      bool     // it has the size for sure
-	Bypassed   bool     // a write under this lease was lost, or did not go through the pages
-	ShownMtime dfs.Time // the mtime that the kernel was sent last
-	Asks       uint64   // reads that have asked, since mtime is AsksOf, whether their pages are valid
-	AsksOf     dfs.Time
-}
-
 // NewTable returns an empty table, which is not attached.
 func NewTable(lf *lifecycle.Life, on Events, seen Observer) *Table {
-	l := &Table{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int{}, Acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*Entry{}, Evicting: wait.NewKick()}
+	l := &Table{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int32{}, Acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*Entry{}, Evicting: wait.NewKick()}
 	l.clock.events = map[dfs.Ino]inodeEvents{}
 	l.clock.value.Store(1)
 	return l
@@ -229,9 +180,15 @@ func (l *Table) CacheLeaseLocked(at RequestTime, g *metapb.Lease) *Entry {
 // +checklocks:l.mu
 func (l *Table) addLocked(ino dfs.Ino) *Entry {
 	n := &Entry{Ino: ino, Busy: l.busy[ino], since: l.clock.next(), QuietSince: l.life.Clock(), used: l.beats}
-	n.place = l.order.PushBack(n)
-	l.inodes[ino] = n
+	l.insertLocked(n)
 	return n
+}
+
+// +checklocks:l.mu
+func (l *Table) insertLocked(n *Entry) {
+	inodes, _ := l.bounds()
+	l.order.add(n, inodes)
+	l.inodes[n.Ino] = n
 }
 
 // AddMade adds an inode that the client has made in memory. No other client knows it, so the lease is exclusive.
@@ -241,7 +198,8 @@ func (l *Table) AddMade(attr *dfs.Attr, target string) {
 	n := l.addLocked(attr.Ino)
 	n.step(grantExclusive)
 	n.cacheAttr(attr)
-	n.unlocked, n.Private, n.target, n.Opened = true, true, target, true
+	n.setTarget(target)
+	n.unlocked, n.Private, n.Opened = true, true, true
 }
 
 // Entry returns the lease on an inode; nil: there is none.
@@ -315,7 +273,7 @@ func (l *Table) UseLocked(ino dfs.Ino) *Entry {
 	if n == nil {
 		return nil
 	}
-	l.order.MoveToBack(n.place)
+	l.order.use(n)
 	n.used = l.beats
 	return n
 }

@@ -46,9 +46,9 @@ func (l *Table) CachePage(at RequestTime, folder dfs.Ino, from uint64, reply *me
 	if !l.cacheable(folder, at) {
 		return
 	}
-	if l.inodes[folder].page = p; !slices.Contains(l.listed[:], folder) {
+	if l.inodes[folder].changeExtras().page = p; !slices.Contains(l.listed[:], folder) {
 		if oldest := l.inodes[l.listed[0]]; oldest != nil {
-			oldest.page = nil
+			oldest.changeExtras().page = nil
 		}
 		copy(l.listed[:], l.listed[1:])
 		l.listed[listedMax-1] = folder
@@ -61,7 +61,7 @@ func (l *Table) CachePage(at RequestTime, folder dfs.Ino, from uint64, reply *me
 func (l *Table) dropPagesBelow(parents ...dfs.Ino) {
 	for _, folder := range l.listed {
 		if p := l.pageOf(folder); p != nil && slices.Contains(parents, p.parent) {
-			l.inodes[folder].page = nil
+			l.inodes[folder].changeExtras().page = nil
 		}
 	}
 }
@@ -70,8 +70,10 @@ func (l *Table) dropPagesBelow(parents ...dfs.Ino) {
 //
 // +checklocks:l.mu
 func (l *Table) pageOf(folder dfs.Ino) *listingPage {
-	if n := l.inodes[folder]; n != nil && n.page != nil && l.cacheable(folder, n.page.at) {
-		return n.page
+	if n := l.inodes[folder]; n != nil {
+		if p := n.extras().page; p != nil && l.cacheable(folder, p.at) {
+			return p
+		}
 	}
 	return nil
 }

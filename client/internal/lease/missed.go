@@ -21,7 +21,7 @@ const (
 //
 // +checklocks:l.mu
 func (l *Table) KeepNames(n *Entry, serial uint64) bool {
-	if n.Leaf || n.files != nil || !l.TakesTurns.Load() {
+	if n.Leaf || n.extras().files != nil || !l.TakesTurns.Load() {
 		return false
 	}
 	if old := l.keptOf(n.Ino); old != nil && len(old.Names) > len(n.Names) {

@@ -75,7 +75,8 @@ func (n *Entry) Recalled() bool { return n.recalls > 0 }
 
 // stale returns a copy of what stays right while the inode's version does.
 func (n *Entry) stale(names map[string]dfs.Ino) *Entry {
-	x := &Entry{Ino: n.Ino, last: n.last, Attr: n.Attr, Names: names, entries: n.entries, target: n.target, Extents: n.Extents.Small()}
+	x := &Entry{Ino: n.Ino, last: n.last, Attr: n.Attr, Names: names, entries: n.entries, Extents: n.Extents.Small()}
+	x.setTarget(n.extras().target)
 	x.step(stepKeep)
 	return x
 }

@@ -43,7 +43,7 @@ func (l *Table) EmptySnapshot(snapshot dfs.Ino) {
 	defer l.mu.Unlock()
 	if n := l.inodes[snapshot]; n != nil {
 		l.dropNames(n)
-		n.files = map[dfs.Ino]*SnapshotFile{}
+		n.changeExtras().files = map[dfs.Ino]*SnapshotFile{}
 	}
 }
 
@@ -56,9 +56,10 @@ func (l *Table) CacheInSnapshot(in InSnapshot, at NameIn, attr dfs.Attr, extents
 	if in.Name == 0 || n.Name() != in.Name {
 		return
 	}
-	if n.files == nil {
-		n.files = map[dfs.Ino]*SnapshotFile{}
+	if n.extras().files == nil {
+		n.changeExtras().files = map[dfs.Ino]*SnapshotFile{}
 	}
+	files := n.extra.files
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
 	most := l.SnapshotRoom(in.Part)
 	for name, ino := range n.Names {
@@ -66,22 +67,22 @@ func (l *Table) CacheInSnapshot(in InSnapshot, at NameIn, attr dfs.Attr, extents
 			break
 		}
 		l.dropName(n, name)
-		delete(n.files, ino)
+		delete(files, ino)
 	}
-	for ino := range n.files {
-		if len(n.files) < most {
+	for ino := range files {
+		if len(files) < most {
 			break
 		}
-		delete(n.files, ino)
+		delete(files, ino)
 	}
 	if Nameable(at.Name) {
 		l.SetName(n, at.inSnapshot(), attr.Ino)
 	}
 	if small := len(extents) > 0 && len(extents) <= SmallExtents; small {
-		n.files[attr.Ino] = &SnapshotFile{Attr: attr}
-		n.files[attr.Ino].Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(extents))
-	} else if attr.Ino != 0 && n.files[attr.Ino] == nil {
-		n.files[attr.Ino] = &SnapshotFile{Attr: attr}
+		files[attr.Ino] = &SnapshotFile{Attr: attr}
+		files[attr.Ino].Extents.SetWhole(attr.Change, rpc.ExtentsFromProto(extents))
+	} else if attr.Ino != 0 && files[attr.Ino] == nil {
+		files[attr.Ino] = &SnapshotFile{Attr: attr}
 	}
 }
 
@@ -90,7 +91,7 @@ func (l *Table) FileIn(snapshot, ino dfs.Ino) *SnapshotFile {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := l.UseLocked(snapshot); n.Name() != 0 && l.Valid() {
-		return n.files[ino]
+		return n.extras().files[ino]
 	}
 	return nil
 }
@@ -104,7 +105,7 @@ func (l *Table) LookupIn(snapshot dfs.Ino, at NameIn) (f *SnapshotFile, known bo
 		return nil, false
 	}
 	ino, has := n.Names[at.inSnapshot()]
-	f = n.files[ino]
+	f = n.extras().files[ino]
 	return f, has && (ino == 0 || f != nil)
 }
 
@@ -113,6 +114,6 @@ func (l *Table) DropIn(snapshot, ino dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := l.inodes[snapshot]; n != nil {
-		delete(n.files, ino)
+		delete(n.extras().files, ino)
 	}
 }
