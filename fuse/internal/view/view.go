@@ -1,7 +1,7 @@
 package view
 
 import (
-	"sync"
+	"math"
 	"time"
 
 	"dfs"
@@ -12,12 +12,6 @@ import (
 type Table struct {
 	stripes [64]stripe
 	replies [64]lastReply // by thread; they displace each other
-}
-
-type stripe struct {
-	mu     sync.Mutex
-	of     map[dfs.Ino]view
-	edited view // for edit, whose own variable would cost an allocation
 }
 
 // Rights is the attributes by which the kernel checks permissions.
@@ -36,7 +30,7 @@ const (
 	Inherited       // it may have any that an earlier process has told it
 )
 
-// view is small, because the kernel may know millions of inodes.
+// view is what the kernel may have of one inode.
 type view struct {
 	sizes
 	call    WriteCall
@@ -45,6 +39,7 @@ type view struct {
 	quiet   time.Duration // by clock: the end of the last disturbance
 	asked   time.Duration // by clock: the last reply to a request for attributes that were in doubt
 	wrote   time.Duration // by clock: the last write at the end of the file; 0: the size has changed otherwise since
+	held    time.Duration // by clock: until then the kernel may use something that it has cached since the last invalidation
 	rights  Rights        // of the last reply
 	writer  uint32        // the thread of the last write
 	busy    uint16        // disturbances under way
@@ -55,7 +50,6 @@ type view struct {
 	short   bool    // the kernel may have a smaller size
 	refused [2]bool // since the last disturbance: a read of the end of the file, and one behind it
 	written bool    // a write has disturbed it, whose system call may go on for a while after quiet
-	held    bool    // the kernel may have cached something since the last invalidation
 }
 
 // proof is the replies that the kernel will take, because their requests were made after the last disturbance.
@@ -66,6 +60,12 @@ type proof struct {
 
 // transit is the longest time that a request or a reply is taken to be on its way.
 const transit = replywatch.AnswerGrace
+
+// takenWithin is the time in which the kernel takes a reply over, and begins to count its timeout. The leader assumes the same.
+const takenWithin = 10 * time.Second
+
+// forever is view.held for what has no timeout.
+const forever = time.Duration(math.MaxInt64)
 
 var epoch = time.Now()
 
@@ -110,9 +110,10 @@ func (t *Table) edit(ino dfs.Ino, change func(*view)) (known bool) {
 	s := t.stripe(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.edited, known = s.of[ino]; known {
-		change(&s.edited)
-		s.of[ino] = s.edited
+	v, known := s.find(ino)
+	if known {
+		change(v)
+		s.store(ino, v)
 	}
 	return known
 }
@@ -127,13 +128,14 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 	s := t.stripe(a.Ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v, known := s.of[a.Ino]
-	t.confirm(&v, r)
+	now := clock(time.Now())
+	v, known := s.find(a.Ino)
+	t.confirm(v, r)
 	switch {
 	case !known && r.Certain:
-		v.quiet = clock(time.Now()) - 2*transit
+		v.quiet = now - 2*transit
 	case !known: // a takeover has invalidated it
-		v = view{quiet: clock(time.Now()), trust: Inherited, held: true}
+		*v = view{quiet: now, trust: Inherited, held: forever}
 	case r.Certain:
 		v.trust, v.proof = Sure, proof{}
 	case v.rights != RightsOf(a) && v.rights != Rights{}:
@@ -143,23 +145,21 @@ func (t *Table) Tell(a *dfs.Attr, r Request, valid func(*dfs.Attr) time.Duration
 		v.noteSize(a.Size, r)
 	}
 	if v.rights = RightsOf(a); v.doubted() && !r.Began.IsZero() {
-		t.answer(&v, r)
+		t.answer(v, r)
 	}
 	if !v.doubted() || v.written { // beside a writer the doubt may never end, and each write invalidates the reply anyway
 		// Even a reply that is not kept must be discarded once it is old: it would displace the reply to a later call.
-		keep, v.held = valid(a), true
+		keep = valid(a)
+		v.held = max(v.held, now+keep+takenWithin)
 	}
-	if s.of == nil {
-		s.of = map[dfs.Ino]view{}
-	}
-	s.of[a.Ino] = v
+	s.store(a.Ino, v)
 	return keep
 }
 
 // Mounted notes the root of a new mount, for which the kernel has no rights yet.
 func (t *Table) Mounted(root dfs.Ino) {
 	t.Tell(&dfs.Attr{Ino: root}, Request{Certain: true}, func(*dfs.Attr) time.Duration { return 0 })
-	t.edit(root, func(v *view) { v.trust, v.held = Changed, false })
+	t.edit(root, func(v *view) { v.trust, v.held = Changed, 0 })
 }
 
 // Inherit notes an inode that the kernel is sure to have from an earlier process.
@@ -178,13 +178,13 @@ func (t *Table) Of(ino dfs.Ino, r Request) (rights Rights, trust Trust) {
 	s := t.stripe(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v, known := s.of[ino]
+	v, known := s.find(ino)
 	if !known {
 		return Rights{}, Inherited
 	}
 	if v.doubted() {
-		t.confirm(&v, r)
-		s.of[ino] = v
+		t.confirm(v, r)
+		s.store(ino, v)
 	}
 	return v.rights, v.trust
 }
@@ -201,21 +201,24 @@ func (t *Table) Unasked(ino dfs.Ino, r Request) (is bool) {
 }
 
 // Hold notes that the kernel is about to cache an ACL or a listing.
-func (t *Table) Hold(ino dfs.Ino) { t.edit(ino, func(v *view) { v.held = true }) }
+func (t *Table) Hold(ino dfs.Ino) { t.edit(ino, func(v *view) { v.held = forever }) }
 
-// Invalidate calls send, which may wait, unless the kernel has cached nothing. send reports whether the kernel knew the inode.
+// Invalidate calls send, which may wait, unless the kernel has cached nothing, or only attributes that have long timed out. So the
+// end of a million leases costs as much as the walk of the last seconds. send reports whether the kernel knew the inode.
 func (t *Table) Invalidate(ino dfs.Ino, send func() bool) {
 	needed := true
 	known := t.edit(ino, func(v *view) {
-		if needed = v.held || v.busy > 0; needed { // another invalidation may not have arrived yet
-			v.held = false
+		if needed = v.held > clock(time.Now()) || v.busy > 0; needed { // another invalidation may not have arrived yet
+			v.held = 0
 			v.busy++
 		}
 	})
 	if needed {
 		arrived := send()
 		t.edit(ino, func(v *view) {
-			v.held = v.held || !arrived
+			if !arrived {
+				v.held = forever
+			}
 			v.end(known)
 		})
 	}
@@ -260,7 +263,5 @@ func (t *Table) Forget(ino dfs.Ino) {
 	s := t.stripe(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.of, ino); len(s.of) == 0 {
-		s.of = nil // a map never shrinks
-	}
+	s.drop(ino)
 }

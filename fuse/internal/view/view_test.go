@@ -217,3 +217,29 @@ func TestOnlyAFileIsInDoubtWhenItShrinks(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyWhatTheKernelMayStillUseIsInvalidated(t *testing.T) {
+	for name, c := range map[string]struct {
+		pause     time.Duration
+		acl, want bool
+	}{
+		"valid attributes":       {0, false, true},
+		"a reply that came late": {takenWithin, false, true},
+		"attributes of long ago": {time.Minute, false, false},
+		"an ACL of long ago":     {time.Hour, true, true},
+	} {
+		inBubble(t, func(t *testing.T) {
+			table, sent := &Table{}, false
+			if table.Tell(&dfs.Attr{Ino: ino, Size: 5}, Request{Certain: true}, leased); c.acl {
+				table.Hold(ino)
+			}
+			if s := table.stripe(ino); len(s.full) > 0 {
+				t.Errorf("%s: a file that was only looked up has a full view", name)
+			}
+			time.Sleep(c.pause)
+			if table.Invalidate(ino, func() bool { sent = true; return true }); sent != c.want {
+				t.Errorf("%s: invalidated: %v", name, sent)
+			}
+		})
+	}
+}
