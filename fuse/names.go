@@ -137,7 +137,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 		fs.replies.Add(again.Pid, again.Unique, folder) // before TellName, so that ExpireNames finds it
 	}
 	t := fs.client.TellName(folder, name, ino, lease)
-	if t > 0 && fs.state != nil && fs.state.names != nil && !fs.state.names.Add(fs.client.Clock(), t, folder, name) {
+	if t > 0 && fs.state != nil && fs.state.names != nil && !fs.state.names.Add(fs.client.Clock(), t, folder, name, out.Mode&dfs.TypeMask == dfs.TypeDir) {
 		t = 0
 	}
 	if t > 0 {
@@ -150,6 +150,6 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 // nameMoved says that the kernel will use another name as it uses this one.
 func (fs *fileSystem) nameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) {
 	if valid := fs.client.NameMoved(folder, name, newFolder, newName, lease); valid > 0 && fs.state != nil && fs.state.names != nil {
-		fs.state.names.Add(fs.client.Clock(), valid, newFolder, newName)
+		fs.state.names.Add(fs.client.Clock(), valid, newFolder, newName, true)
 	}
 }

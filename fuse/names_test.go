@@ -36,7 +36,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	var added []int64 // when, by the number in the name
 	for ; now < int64(10*life); now += int64(life) / 20_000 {
 		name := fmt.Sprintf("%d-%s", n, strings.Repeat("x", n%200))
-		if log.Add(now, life, dfs.Ino(n%7), name) {
+		if log.Add(now, life, dfs.Ino(n%7), name, false) {
 			added = append(added, now)
 			n++
 		}

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -67,7 +68,7 @@ func (k *Cache) InheritNames(names map[dfs.Ino][]string) (until int64) {
 	}
 	for folder, names := range names {
 		for _, name := range names {
-			k.names.add(now, folder, name, nameTime, true)
+			k.names.add(now, folder, name, nameTime, math.MaxInt)
 		}
 	}
 	return until

@@ -3,6 +3,7 @@ package kernel
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,10 @@ const (
 	kernelNamesMax = 192 << 10       // names
 	NamedMax       = 32 << 10        // folders that the client asks a new leader to lease again
 )
+
+// folderNamesMore is room beyond kernelNamesMax for names of folders. The name of a file saves one request, and that of a folder
+// saves one for each path through it.
+const folderNamesMore = 64 << 10
 
 // kernelNames is the names that the kernel may use without a request. It got each under a lease on
 // the folder, and must forget it before the client returns that lease.
@@ -76,14 +81,13 @@ func (k *kernelNames) turnLocked(now int64) {
 	k.periods[0], k.began = namesPeriod{}, now
 }
 
-// add notes that the kernel is about to get a name. It reports false if there are too many, unless
-// must is set.
-func (k *kernelNames) add(now int64, folder dfs.Ino, name string, valid time.Duration, must bool) bool {
+// add notes that the kernel is about to get a name. It reports false if the kernel has the most names already.
+func (k *kernelNames) add(now int64, folder dfs.Ino, name string, valid time.Duration, most int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.turnLocked(now)
 	p := &k.periods[0]
-	if p.count+k.periods[1].count >= kernelNamesMax && !must {
+	if p.count+k.periods[1].count >= most {
 		return false
 	}
 	if p.folders == nil {
@@ -228,7 +232,11 @@ func (k *Cache) TellName(folder dfs.Ino, name string, ino dfs.Ino, under uint64)
 			}
 			valid = min(valid, nameTimeShared)
 		}
-		if valid <= 0 || !k.names.add(now, folder, name, valid, false) {
+		most := kernelNamesMax
+		if to := l.Entry(ino); to != nil && !to.Leaf {
+			most += folderNamesMore
+		}
+		if valid <= 0 || !k.names.add(now, folder, name, valid, most) {
 			return 0
 		}
 		return valid
@@ -247,7 +255,7 @@ func (k *Cache) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newNam
 	l.With(func() {
 		n := l.Entry(newFolder)
 		covered = under != 0 && n.Name() == under && l.Remaining() > 0
-		k.names.add(now, newFolder, newName, time.Duration(until-now)-NameSlack-nameLate, true)
+		k.names.add(now, newFolder, newName, time.Duration(until-now)-NameSlack-nameLate, math.MaxInt)
 	})
 	if !covered {
 		k.life.Tasks.Go(func() { k.ExpireNames(newFolder) })

@@ -60,15 +60,22 @@ func (n *Log) record(place uint64) (until int64, folder dfs.Ino, length int) {
 	return int64(binary.NativeEndian.Uint64(b[:])), dfs.Ino(binary.NativeEndian.Uint64(b[8:])), int(binary.NativeEndian.Uint16(b[16:]))
 }
 
-// Add notes a name. It reports false if there is no room, because the kernel still has the oldest
-// names.
-func (n *Log) Add(now int64, valid time.Duration, folder dfs.Ino, name string) bool {
+// reserved is the part of the ring that only urgent names get.
+const reserved = Bytes / 8
+
+// Add notes a name. It reports false if there is no room, because the kernel still has the oldest names. The name of a folder is
+// urgent: without it, each path through the folder costs one more request.
+func (n *Log) Add(now int64, valid time.Duration, folder dfs.Ino, name string, urgent bool) bool {
 	until := now + int64(valid+replywatch.Late)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	start, end := n.word(namesStart).Load(), n.word(namesEnd).Load()
 	need := uint64(namesRecord + len(name))
-	for end-start+need > Bytes-namesHead {
+	room := uint64(Bytes - namesHead)
+	if !urgent {
+		room -= reserved
+	}
+	for end-start+need > room {
 		old, _, length := n.record(start)
 		if old > now {
 			return false
