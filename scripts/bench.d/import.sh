@@ -2,10 +2,16 @@
 # scripts/bench import: dfs import against programs that copy through a mount.
 
 # daemon_seconds prints the processor time of the cluster's daemons and of its mount.
-daemon_seconds() {
+daemon_seconds() { # [CLUSTER KIND]
   local pid
-  cut -d ' ' -f 1 "$work"/dfs/c/*.pid | while read -r pid; do echo "$pid" && { pgrep -P "$pid" || true; }; done | sort -u |
+  daemon_ids "${1:-$work/dfs/c}" "${2:-}" |
     while read -r pid; do cat "/proc/$pid/stat"; done | awk -v tick="$(getconf CLK_TCK)" '{ sum += $14 + $15 } END { print sum / tick }'
+}
+
+# daemon_ids CLUSTER KIND prints the process ids of the daemons whose names begin with KIND, and those of their children.
+daemon_ids() {
+  local pid
+  cut -d ' ' -f 1 "$1/$2"*.pid | while read -r pid; do echo "$pid" && { pgrep -P "$pid" || true; }; done | sort -u
 }
 
 # time_copy NAME COMMAND... adds a line to $work/NAME: processor time of all, seconds until the copy is durable, MiB of the program.
