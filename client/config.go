@@ -39,6 +39,10 @@ type Config struct {
 	MetadataBytes int64 // bound of the cache of names, attributes and extents, about; 0 is 64 MiB
 	NoShortNames  bool  // the hidden folders have only their long names
 
+	// MetadataBound takes the place of a MetadataBytes of 0, for a cache that grows and shrinks with the free memory. It gets the
+	// bytes in use, and returns the bound. It is called often, and must not block. It may be nil.
+	MetadataBound func(used int64) int64
+
 	DiskCache      string  // a folder for a cache of bytes that were read, which outlives the client; empty: none
 	DiskCacheBytes int64   // its bound; 0 is half of the free space
 	Disk           disk.FS // nil: the machine's; for tests

@@ -108,9 +108,12 @@ func (s *Shared) leave(fs *FS) {
 
 // shareMetadata sets the bound of a client's metadata anew.
 func shareMetadata(fs *FS) {
-	bound := cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault)
+	bound, used := cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault), fs.leases.Counts().Bytes+fs.extents.Used.Load()
+	if fs.cfg.MetadataBytes == 0 && fs.cfg.MetadataBound != nil {
+		bound = max(fs.cfg.MetadataBound(used), metadataBytesMin)
+	}
 	if s := fs.cfg.Shared; s != nil {
-		bound = min(bound, s.share(fs, fs.leases.Counts().Bytes+fs.extents.Used.Load()))
+		bound = min(bound, s.share(fs, used))
 	}
 	fs.leases.Metadata.Store(bound)
 	fs.extents.Bound(extentShare(bound))

@@ -21,6 +21,7 @@ import (
 	"dfs/internal/cli/input"
 	"dfs/internal/daemon/enroll"
 	"dfs/internal/daemon/health"
+	"dfs/internal/host/memshare"
 	"dfs/meta"
 	"dfs/meta/integrity/masterdir"
 	"dfs/meta/server"
@@ -145,7 +146,7 @@ func newCommand() *cobra.Command {
 	f.Uint32Var(&cfg.FormatLevel, "format-level", meta.Level, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with free space becomes the leader (default: a twentieth, at most 1GiB)")
-	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches, leases and its own work; give 1GiB for each 10 million files")
+	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches, leases and its own work; give 1GiB for each 10 million files. Without this flag, leases may grow to a sixteenth of the machine's memory")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.StringVar(&onHealth, "on-health", "", "web hook (https://...) or path of a program that the master calls when the health of the cluster changes")
@@ -233,11 +234,15 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 		return client.Packer{FS: fs}, err
 	}
 	defer context.AfterFunc(cmd.Context(), func() { cli.MustEnd(logger, os.Exit) })()
+	memory := &budget{given: max(cfg.Memory, server.DefaultMemory)}
+	if !cmd.Flags().Changed("memory") {
+		cfg.LeaseBound = memory.growWith(memshare.New(0))
+	}
 	s, err := server.Start(cmd.Context(), cfg)
 	if err != nil {
 		return err
 	}
-	go limitMemory(cmd.Context(), max(cfg.Memory, server.DefaultMemory)) // ends with the process
+	go limitMemory(cmd.Context(), memory) // ends with the process
 	founds := server.AwaitFounding(s)
 	logger.Info("serving", "name", cfg.Name, "address", s.Addr())
 	cli.NotifyReady(logger)

@@ -65,7 +65,6 @@ func defaultOptions() *options {
 		opTimeout:   time.Minute,
 		dirty:       64 << 20,
 		cache:       128 << 20,
-		metadata:    64 << 20,
 		readAhead:   1 << 20,
 		adminListen: "127.0.0.1:0",
 	}
@@ -85,7 +84,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
-	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file")
+	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file; 0: up to a sixteenth of the machine's memory, and at least 64M")
 	f.Var(&o.readAhead, "read-ahead", "what the kernel reads around a page fault, and ahead of a stream; 128K suits random reads of mapped files")
 	f.StringVar(&o.diskCache, "disk-cache", o.diskCache, "a folder on a local disk that keeps bytes that were read, also for the next mount")
 	f.Var(&o.diskBytes, "disk-cache-size", "space of the disk cache; 0: half of what is free")

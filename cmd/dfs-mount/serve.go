@@ -24,6 +24,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/clock"
 	"dfs/internal/daemon/adminhttp"
+	"dfs/internal/host/memshare"
 	"dfs/internal/mount/supervisor"
 )
 
@@ -267,6 +268,7 @@ func dial(ctx context.Context, opts *options, w *supervisor.Worker, logger *slog
 		DirtyBytes:    int64(opts.dirty),
 		CacheBytes:    int64(opts.cache),
 		MetadataBytes: int64(opts.metadata),
+		MetadataBound: memshare.New(memshare.MetadataLeast).Bound,
 		Clock:         clock.Cheap(),
 		Logger:        logger,
 		OnSession:     w.Takeover.Session,

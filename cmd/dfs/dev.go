@@ -29,6 +29,7 @@ import (
 	"dfs/internal/daemon/enroll"
 	"dfs/internal/host/loopback"
 	"dfs/internal/host/machine"
+	"dfs/internal/host/memshare"
 	"dfs/internal/host/mountinfo"
 	"dfs/meta"
 	metaserver "dfs/meta/server"
@@ -235,7 +236,8 @@ func (d *dev) startServers(ctx context.Context) error {
 		name := fmt.Sprintf("master-%d", i+1)
 		cfg := metaserver.Config{
 			Name: name, Dir: filepath.Join(d.o.dir, name), Listen: addr, GossipListen: "127.0.0.1:0", PageListen: "127.0.0.1:0",
-			Expected: len(addrs), Version: cli.Version(), Logger: d.logger.With("node", name),
+			LeaseBound: memshare.New(0).Bound,
+			Expected:   len(addrs), Version: cli.Version(), Logger: d.logger.With("node", name),
 			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile, Dead: d.isEarlierRun, OneServer: d.o.serve != nil && d.o.chunks == 1,
 		}
 		cfg.Mover = func(ctx context.Context, masters []string) (metaserver.Mover, error) {
@@ -397,7 +399,8 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	fs, err := client.Dial(ctx, client.Config{Masters: d.masters, Host: host, Mountpoint: d.o.mount, OpTimeout: d.o.opTimeout, Logger: d.logger.With("node", "mount")})
+	fs, err := client.Dial(ctx, client.Config{Masters: d.masters, Host: host, Mountpoint: d.o.mount, OpTimeout: d.o.opTimeout, Logger: d.logger.With("node", "mount"),
+		MetadataBound: memshare.New(memshare.MetadataLeast).Bound})
 	if err != nil {
 		return nil, err
 	}

@@ -168,6 +168,7 @@ func (l *leadership) expireSessions() {
 			l.log("cannot list the sessions", l.adopt())
 			l.log("cannot forget the certificates of ended sessions", l.dropOwners())
 		}
+		l.leases.SetMost(l.s.leasesMost(l.leases.Count()))
 		l.leases.Trim()
 		for _, id := range l.leases.Expired(ttl) {
 			done, ok := l.leases.Expire(id, ttl) // it may be back, since the one before took long to end

@@ -97,7 +97,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	}
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
-		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
+		SessionTTL: s.cfg.SessionTTL, Most: s.leasesMost(0), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 		CutOff: s.fitness.CutOff, Barred: func(id dfs.SessionID, inos []dfs.Ino) []dfs.Ino { return l.mirrors.Barred(id, inos) },
 	})
 	l.autoBackups = autobackup.New(t, s.offloads.Maker)

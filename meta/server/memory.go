@@ -18,5 +18,12 @@ func cacheShare(memory uint64) int64 {
 	return int64((max(memory, DefaultMemory) - baseMemory) / 8 * 3)
 }
 
-// leaseShare returns the bound of all leases, which take a quarter of the memory.
-func leaseShare(memory uint64) int { return int(cmp.Or(memory, DefaultMemory) / 4 / lease.BytesEach) }
+// leasesMost returns the bound of all leases while there are so many. They get a quarter of the memory, or what
+// Config.LeaseBound allows if that is more.
+func (s *Server) leasesMost(leases int) int {
+	bytes := int64(cmp.Or(s.cfg.Memory, DefaultMemory) / 4)
+	if s.cfg.LeaseBound != nil {
+		bytes = max(bytes, s.cfg.LeaseBound(int64(leases)*lease.BytesEach))
+	}
+	return int(bytes / lease.BytesEach)
+}

@@ -78,6 +78,8 @@ type Config struct {
 	Version    string // of the program
 	Reserve    uint64 // bytes of its disk below which the metadata may not grow; 0: a twentieth, at most 1 GiB
 	Memory     uint64 // bytes of the process, of which the cache of the rows gets a share; 0: DefaultMemory
+	// LeaseBound lets leases grow beyond their share of Memory. It gets the bytes that they have, and returns their bound. It may be nil.
+	LeaseBound func(used int64) int64
 
 	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
 	NoLegacy      bool          // a new cluster begins with the settings off that only serve scripts for 0.3.0

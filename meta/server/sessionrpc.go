@@ -95,7 +95,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return nil, s.notReady()
 	}
 	id := dfs.SessionID(req.Session)
-	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
+	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: uint32(l.leases.SessionMost()), Understands: lease.Features}
 	out.Tight, out.Exhausted = l.history.SpaceIsTight(), s.space.last.Load() > 0
 	out.TakesClosed = s.node.Level() >= format.Feed
 	out.Starts, out.LastChange = s.hearing.Load().Progress()

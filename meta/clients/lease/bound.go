@@ -132,9 +132,36 @@ func (t *Table) Count() int {
 	return t.ages.all
 }
 
+// SetMost changes Config.Most.
+func (t *Table) SetMost(most int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cfg.Most = most
+}
+
+func (t *Table) most() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.cfg.Most
+}
+
+// sessionMostMax bounds the leases of one session in any table, because the leader drops them in one step when it ends.
+const sessionMostMax = 4 << 20
+
+// SessionMost returns how many leases one session can have. A client caches half as many, so one that has the table to itself
+// evicts by its own order before the leader does.
+func (t *Table) SessionMost() int { return sessionMost(t.most()) }
+
+func sessionMost(most int) int { return min(max(most, PerSessionMax), sessionMostMax) }
+
+// isFullLocked reports whether a session can get no more leases.
+//
+// +checklocks:t.mu
+func (t *Table) isFullLocked(s *session) bool { return len(s.leases) >= sessionMost(t.cfg.Most) }
+
 // Trim frees what the table need not keep. The leader calls it about once a second.
 func (t *Table) Trim() {
-	t.RecallUnused(t.cfg.Most / 2) // clients know better than the leader which leases they need
+	t.RecallUnused(t.most() / 2) // clients know better than the leader which leases they need
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()

@@ -45,12 +45,12 @@ func (t *Table) Reclaim(from, heir dfs.SessionID, r *metapb.Reclaim) bool {
 	old.heir = heir
 	t.keepRangesLocked(old, r.Striped)
 	for _, ino := range r.Keep {
-		if len(old.leases) < PerSessionMax {
+		if !t.isFullLocked(old) {
 			t.grantLocked(old, dfs.Ino(ino), t.entryLocked(dfs.Ino(ino)), true)
 		}
 	}
 	for _, ino := range r.Named {
-		if len(s.leases) < PerSessionMax {
+		if !t.isFullLocked(s) {
 			t.grantSharedLocked(s, dfs.Ino(ino))
 		}
 	}
@@ -86,7 +86,7 @@ func (t *Table) passLeasesLocked(old *session) {
 		if h == nil || h.pagesOnly {
 			continue
 		}
-		if heir == nil || heir.leases[ino] != nil || heir.isFull() {
+		if heir == nil || heir.leases[ino] != nil || t.isFullLocked(heir) {
 			continue
 		}
 		exclusive, ranges := h.exclusive, h.ranges

@@ -16,14 +16,13 @@ import (
 
 // Times and bounds of leases. docs/internals/leases.md has the whole protocol.
 const (
-	leaseMax       = 5 * time.Second // a lease is valid for this long after the client sent the heartbeat that renewed it
-	leaseSlackMax  = 500 * time.Millisecond
-	recallMax      = 30 * time.Second       // a session that keeps a recalled lease for this long is not renewed
-	conflictPause  = 300 * time.Millisecond // after a conflict no session gets an exclusive lease, except by Acquire
-	PerSessionMax  = 512 << 10              // of one session
-	speculativeMax = PerSessionMax / 2      // with more leases a session gets no speculative ones
-	guardMax       = time.Second            // a read waits this long for a change of permissions
-	answerMax      = 10 * time.Second       // a reply reaches the kernel within this time
+	leaseMax      = 5 * time.Second // a lease is valid for this long after the client sent the heartbeat that renewed it
+	leaseSlackMax = 500 * time.Millisecond
+	recallMax     = 30 * time.Second       // a session that keeps a recalled lease for this long is not renewed
+	conflictPause = 300 * time.Millisecond // after a conflict no session gets an exclusive lease, except by Acquire
+	PerSessionMax = 512 << 10              // in one request, and of one session in a small table
+	guardMax      = time.Second            // a read waits this long for a change of permissions
+	answerMax     = 10 * time.Second       // a reply reaches the kernel within this time
 )
 
 // Config is what a Table needs of its leader.
@@ -228,7 +227,7 @@ func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) 
 		return nil // the client is about to return it
 	}
 	if h == nil {
-		if s.isFull() {
+		if t.isFullLocked(s) {
 			return nil
 		}
 		h = t.addLocked(s, ino, le)
@@ -462,7 +461,7 @@ func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
-	if s == nil || len(s.leases) > speculativeMax || t.aboveLocked(7) {
+	if s == nil || len(s.leases) > sessionMost(t.cfg.Most)/2 || t.aboveLocked(7) {
 		return nil
 	}
 	out := make([]*metapb.Lease, 0, len(inos))

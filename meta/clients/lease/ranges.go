@@ -67,7 +67,7 @@ func (t *Table) AcquireRanges(ctx context.Context, session dfs.SessionID, ino df
 		}
 	}
 	s := t.attachedLocked(session)
-	if s == nil || s.isFull() {
+	if s == nil || t.isFullLocked(s) {
 		return nil, nil
 	}
 	if le.changing > 1 || t.barred(bars, ino) {
@@ -131,7 +131,7 @@ func (t *Table) KeepRanges(id dfs.SessionID, inos []uint64) {
 // +checklocks:t.mu
 func (t *Table) keepRangesLocked(s *session, inos []uint64) {
 	for _, ino := range inos {
-		if s.leases[dfs.Ino(ino)] == nil && len(s.leases) < PerSessionMax {
+		if s.leases[dfs.Ino(ino)] == nil && !t.isFullLocked(s) {
 			t.addRangesLocked(s, dfs.Ino(ino), &metapb.Stripes{To: dfs.FileMax})
 		}
 	}

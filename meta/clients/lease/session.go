@@ -110,9 +110,6 @@ func (s *session) hasExclusive(ino dfs.Ino) bool {
 	return h != nil && h.exclusive
 }
 
-// isFull reports whether the session can get no more leases. The caller holds Table.mu.
-func (s *session) isFull() bool { return len(s.leases) >= PerSessionMax }
-
 // setStateLocked changes the state of a session. The grace period ends with the last session that is awaited.
 //
 // +checklocks:t.mu
