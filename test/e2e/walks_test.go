@@ -23,7 +23,8 @@ func (m *mount) leaderReads(t *testing.T) int {
 	return n
 }
 
-// The tree is the source of Linux in small: folders of 16 files, and a third more than the cache holds.
+// The tree is the source of Linux in small: folders of 16 files, and a third more than the cache holds. A second walk that has
+// the listings without their files costs three calls for each folder.
 func TestSecondWalkBeyondTheCacheCostsLess(t *testing.T) {
 	t.Parallel()
 	const folders, files = 320, 16

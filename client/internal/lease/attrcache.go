@@ -56,6 +56,7 @@ func (l *Table) CacheName(at RequestTime, parent dfs.Ino, name string, ino dfs.I
 	defer l.mu.Unlock()
 	if n := l.inodes[parent]; n != nil && l.cacheable(parent, at) {
 		l.SetName(n, name, ino)
+		l.order.named(n, l.inodes[ino])
 		l.WakeEvictLocked()
 	}
 }

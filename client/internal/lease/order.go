@@ -44,6 +44,16 @@ func (o *order) isBack(ino dfs.Ino) bool {
 	return last.ino == uint32(ino) && last.used > o.settled.oldest.used
 }
 
+// named notes that a folder has a name of an inode; that may be nil. A folder passes along with its files. Else the kernel would
+// keep its listing, and the next walk would have to look up each file on its own.
+func (o *order) named(folder, n *Entry) {
+	if folder.settled && n != nil && !n.settled {
+		o.settled.remove(folder)
+		folder.settled = false
+		o.passing.pushBack(folder)
+	}
+}
+
 // use makes an entry the last of its queue.
 func (o *order) use(n *Entry) {
 	if q := o.queueOf(n); q.newest != n {
