@@ -28,6 +28,8 @@ func (p plainView) full() view {
 }
 
 // find returns the view of an inode, or an empty one. After a change, store must follow under the same hold of the lock.
+//
+// +checklocks:s.mu
 func (s *stripe) find(ino dfs.Ino) (v *view, known bool) {
 	if v = s.full[ino]; v != nil {
 		return v, true
@@ -38,6 +40,8 @@ func (s *stripe) find(ino dfs.Ino) (v *view, known bool) {
 }
 
 // store keeps the result of find.
+//
+// +checklocks:s.mu
 func (s *stripe) store(ino dfs.Ino, v *view) {
 	if v != &s.edited {
 		return // it was changed in its place
@@ -53,6 +57,7 @@ func (s *stripe) store(ino dfs.Ino, v *view) {
 	s.full[ino] = new(*v)
 }
 
+// +checklocks:s.mu
 func (s *stripe) drop(ino dfs.Ino) {
 	delete(s.full, ino)
 	if delete(s.plain, ino); len(s.plain)+len(s.full) == 0 {
