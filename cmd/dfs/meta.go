@@ -368,6 +368,9 @@ func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	if keys := c.Reopened.Keys; len(keys) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys are back; before gateways start, run 'dfs s3 key remove' for those that had ended: %s\n", cli.Printable(strings.Join(keys, ", ")))
 	}
+	if keys := c.Reopened.Trusting; len(keys) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys have their old trust rules again, which need no secret; check them with 'dfs s3 key trust': %s\n", cli.Printable(strings.Join(keys, ", ")))
+	}
 	if keys := c.Reopened.LostKeys; len(keys) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys do not work, because the backup is of another CA; remove them, and add new ones: %s\n", cli.Printable(strings.Join(keys, ", ")))
 	}

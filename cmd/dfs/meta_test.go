@@ -13,6 +13,7 @@ func TestRestoreWarnsOnlyOfWhatItOpens(t *testing.T) {
 	cases := map[string]masterdir.Reopened{
 		"lets in everybody": {Cluster: true},
 		"keys are back":     {Keys: []string{"ann"}},
+		"old trust rules":   {Trusting: []string{"ann"}},
 		"keys do not work":  {LostKeys: []string{"ann"}},
 		"old policy or ACL": {Buckets: []string{"site"}},
 	}

@@ -19,6 +19,7 @@ type Reopened struct {
 	Cluster bool // it lets in programs without a certificate
 
 	Keys     []string // the names of access keys
+	Trusting []string // those of them that have trust rules
 	LostKeys []string // those whose secrets another authority has sealed
 	Buckets  []string // those with a policy or an ACL
 	Blocked  []string // the buckets that the restore has closed to the public, and that had no block
@@ -35,7 +36,9 @@ func (r *Reopened) survey(v meta.View, a *auth.Authority) (ops []meta.Op) {
 		switch k := (&metapb.AccessKey{}); {
 		case proto.Unmarshal(e.Value, k) != nil: // no gateway can use it
 		case k.Secret != "" || a != nil && k.Sealed[a.ID()] != nil:
-			r.Keys = append(r.Keys, k.Name)
+			if r.Keys = append(r.Keys, k.Name); len(k.Trust) > 0 {
+				r.Trusting = append(r.Trusting, k.Name)
+			}
 		default:
 			r.LostKeys = append(r.LostKeys, k.Name)
 		}
