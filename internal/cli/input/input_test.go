@@ -31,7 +31,11 @@ func TestSizeInAllForms(t *testing.T) {
 
 func TestRateInAllForms(t *testing.T) {
 	each(t, Rate, map[string]int64{"64MB/s": 64 << 20, "64 MiB/s": 64 << 20, "64M /S": 64 << 20, "64MiB": 64 << 20, "64mb": 64 << 20, "100 B/s": 100, "1G per second": 1 << 30},
-		"64Mb/s", "64mb/s", "/s", "64M/h", "64Mbps")
+		"64Mb/s", "64mb/s", "/s", "64M/h", "-1M")
+	each(t, Rate, map[string]int64{
+		"1Gbit": 125e6, "1 gbit/s": 125e6, "64Mbps": 8e6, "2.5 Gbps": 3125e5, "10 megabits per second": 125e4, "8Mibit": 1 << 20, "800 bit/s": 100, "64MBps": 64 << 20, "0Gbit": 0,
+	}, "Gbit", "-1Gbit", "1Xbit", "1bit", "99999Ebit", "1Gbit/h")
+	each(t, CountRate, map[string]int64{"300": 300, "2k/s": 2000, "2,000 per second": 2000}, "/s", "0.5", "300/min", "-1")
 }
 
 func TestDurationInAllForms(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 var (
 	errSize  = errors.New("want a number of bytes, with an optional unit (K, M, G, T), for example 64MiB")
 	errLarge = errors.New("want less than 8EiB")
-	errBits  = errors.New("b may stand for bits: write 64MB/s or 64MiB/s for bytes")
+	errBits  = errors.New("b may stand for bits: write 64MB/s or 64MiB/s for bytes, and 64Mbit for bits")
+	errRate  = errors.New("want a number of bytes or bits a second, for example 100MiB, 1.5G/s or 1Gbit")
 )
 
 // sizeUnits are the units of sizes. Each is 1024 times the previous one.
@@ -47,19 +48,70 @@ func Size(text string) (int64, error) {
 	return 0, errSize
 }
 
-// Rate reads a number of bytes a second: a size, or one with "/s" behind.
+// Rate reads a number of bytes a second: a size, or one with "/s" behind. It also reads bits, whose units are powers of 1000
+// as in networks: 1Gbit and 1 Gbps are 125,000,000.
 func Rate(text string) (int64, error) {
-	size := strings.TrimSpace(text)
-	for _, second := range []string{"/s", "/sec", "/second", "per second"} {
-		if n := len(size) - len(second); n > 0 && strings.EqualFold(size[n:], second) {
-			size = strings.TrimSpace(size[:n])
-			if _, unit := split(size); len(unit) == 2 && unit[1] == 'b' {
-				return 0, errBits
-			}
-			break
+	size, perSecond := cutPerSecond(text)
+	number, unit := split(size)
+	if len(unit) == 4 && unit[1:] == "Bps" { // a capital B is bytes
+		return Size(number + unit[:2])
+	}
+	for _, bits := range []string{"bit", "bits", "bps"} {
+		if prefix, is := strings.CutSuffix(strings.ToLower(unit), bits); is {
+			return bitRate(number, prefix)
 		}
 	}
-	return Size(size)
+	if perSecond && len(unit) == 2 && unit[1] == 'b' {
+		return 0, errBits
+	}
+	n, err := Size(size)
+	if errors.Is(err, errSize) {
+		err = errRate
+	}
+	return n, err
+}
+
+// bitRate returns the bytes of so many bits. prefix is that of their unit, such as "g", "giga" or "gi".
+func bitRate(number, prefix string) (int64, error) {
+	bits, ok := new(big.Rat).SetString(number)
+	if !ok || bits.Sign() < 0 {
+		return 0, errRate
+	}
+	decimal := int64(1)
+	for i, u := range sizeUnits {
+		factor := decimal
+		switch decimal *= 1000; prefix {
+		case u.letter, u.decimal:
+		case u.letter + "i", u.binary:
+			factor = 1 << (10 * i)
+		default:
+			continue
+		}
+		bits.Mul(bits, big.NewRat(factor, 8))
+		if bytes := new(big.Int).Quo(bits.Num(), bits.Denom()); !bytes.IsInt64() {
+			return 0, errLarge
+		} else if bytes.Sign() > 0 || bits.Sign() == 0 { // 0 would mean that there is no limit
+			return bytes.Int64(), nil
+		}
+	}
+	return 0, errRate
+}
+
+// CountRate reads a number of things a second: a count, or one with "/s" behind.
+func CountRate(text string) (int64, error) {
+	count, _ := cutPerSecond(text)
+	return Count(count)
+}
+
+// cutPerSecond returns a rate without its "/s", and whether it had one.
+func cutPerSecond(text string) (amount string, found bool) {
+	amount = strings.TrimSpace(text)
+	for _, second := range []string{"/s", "/sec", "/second", "per second"} {
+		if n := len(amount) - len(second); n > 0 && strings.EqualFold(amount[n:], second) {
+			return strings.TrimSpace(amount[:n]), true
+		}
+	}
+	return amount, false
 }
 
 // digitsMax is longer than any number in a value.
