@@ -95,6 +95,9 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Classes/SetStorageClass": {Admin},
 	"/dfs.admin.v1.Classes/StorageClasses":  {Viewer, Admin},
 
+	"/dfs.admin.v1.Rates/SetRate":   {Admin},
+	"/dfs.admin.v1.Rates/ListRates": {Viewer, Admin},
+
 	"/dfs.mirror.v1.Mirrors/Delta":   {Mirror, Admin},
 	"/dfs.mirror.v1.Mirrors/Hold":    {Mirror, Admin},
 	"/dfs.mirror.v1.Mirrors/List":    {Viewer, Admin},

@@ -63,7 +63,7 @@ storageClass:
   default: false
   # `Retain` keeps a volume when its claim goes.
   reclaimPolicy: Delete
-  # `policy`, `files`, `trash`, `schedule` and `fsGroup`. A class is immutable: delete it before an upgrade with other values.
+  # `policy`, `files`, `trash`, `schedule`, `readRate`, `writeRate`, `operationsRate` and `fsGroup`. A class is immutable: delete it before an upgrade with other values.
   parameters: {}
   # Mount options of its volumes.
   mountOptions: []

@@ -16,6 +16,7 @@ import (
 // Create makes a regular file and opens it. Without O_EXCL, it opens a file that exists. flags are
 // those of open(2), also O_TRUNC. The umask is cred's.
 func (fs *FS) Create(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, mode, flags uint32) (*File, dfs.Attr, error) {
+	fs.awaitOperation(ctx)
 	c := &metapb.Create{
 		Parent: uint64(parent), Name: []byte(name), Mode: dfs.TypeFile | mode&0o7777,
 		Excl: flags&flagExcl != 0, Open: true, Umask: cred.Umask,
@@ -87,6 +88,7 @@ func (in *inode) setName(parent dfs.Ino, name string) {
 
 // make makes an inode and does not open it.
 func (fs *FS) make(ctx context.Context, cred dfs.Cred, c *metapb.Create) (dfs.Attr, error) {
+	fs.awaitOperation(ctx)
 	if attr, ok := fs.makeHere(ctx, cred, c); ok {
 		return attr, nil
 	}

@@ -128,6 +128,7 @@ func (fs *FS) beat(ctx context.Context, s *session.Session, b beat) (*metapb.Hea
 	slices.Sort(h.request.Released)
 	slices.Sort(h.request.Open)
 	fs.listLeases(h)
+	h.request.Rates = fs.life.Rates.Report()
 	reply, err := fs.sendBeat(ctx, h)
 	if err == nil {
 		err = fs.checkProgress(reply)
@@ -241,6 +242,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	h.session.Heard.Store(reply.MapEpoch)
 	fs.link.NoteSpace(reply)
 	fs.closes.Unwanted.Store(!reply.TakesClosed)
+	fs.life.Rates.Apply(reply.Shares)
 	fs.link.RuleBits.Or(reply.Rules)
 	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)
 	if fs.life.Activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {

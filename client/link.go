@@ -10,6 +10,7 @@ import (
 
 // Link gives an inode another name.
 func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (dfs.Attr, error) {
+	fs.awaitOperation(ctx)
 	if err := fs.flushReplacing(ctx, ino); err != nil {
 		return dfs.Attr{}, err
 	}

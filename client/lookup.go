@@ -20,6 +20,7 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // LookupName is Lookup. It also names the lease on the folder under which the kernel may cache the
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
+	fs.awaitOperation(ctx)
 	if attr, lease, err = fs.lookupReal(ctx, cred, parent, name); attr.Flags&dfs.FlagVersioned != 0 {
 		if in := fs.find(attr.Ino); in != nil { // flushForTrash must find it also in a folder without a lease
 			in.setName(parent, name)

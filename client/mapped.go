@@ -13,6 +13,7 @@ import (
 	"dfs/client/internal/quota"
 	"dfs/client/journal"
 	"dfs/internal/protocol/access"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/wait"
 )
 
@@ -32,6 +33,7 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 	if err := f.checkLocksOfStore(); err != nil {
 		return 0, err
 	}
+	in.fs.life.Rates.Own().Charge(allowance.Write, len(p))
 	bounded, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	spent, holes, err := in.spendStored(bounded, data.Span{From: off, To: off + int64(len(p))})
@@ -254,7 +256,9 @@ func (in *inode) flushStores(ctx context.Context) error {
 	if !in.hasStores() {
 		return nil
 	}
-	if err := in.lockWriting(ctx); err != nil {
+	unblocked := in.fs.life.Rates.Unblock() // a snapshot must not wait for a write that waits for its turn
+	err := in.lockWriting(ctx)
+	if unblocked(); err != nil {
 		return err
 	}
 	defer in.unlockWriting()

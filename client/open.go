@@ -15,6 +15,7 @@ import (
 // Open opens a regular file. It uses these flags of open(2): the access mode, O_TRUNC, O_APPEND,
 // O_SYNC, O_DSYNC and O_DIRECT.
 func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32) (*File, error) {
+	fs.awaitOperation(ctx)
 	if ino.IsHidden() && flags&(flagAccess|flagTrunc) != flagRead {
 		return nil, dfs.EROFS
 	}

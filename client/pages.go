@@ -121,6 +121,11 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 	}
 	in.fs.kernel.EnterPages(&in.pages, u)
 	defer in.fs.kernel.LeavePages(&in.pages, u)
+	account := in.fs.life.Rates.Own()
+	if err := account.BeginRead(ctx, len(p)); err != nil { // no lease covers the read yet, so a recall leaves its pages out
+		return 0, err
+	}
+	defer account.EndRead(len(p))
 	state := kernel.PageCovered
 	for try := 1; ; try++ {
 		covered, err := in.fs.coverRead(ctx, in, u, state)
@@ -128,7 +133,7 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 			return 0, err
 		}
 		done := in.fs.ahead.ReadInTurn(in.ino)
-		n, err := f.Read(ctx, p, off)
+		n, err := f.readNow(ctx, p, off)
 		if done(); err != nil || !covered || try >= readTries || in.fs.kernel.ReplyToRead(&in.pages, u) {
 			if r, is := ctx.(kernelRead); is && err == nil && n < len(p) && !r.TakesEnd(in.ino, off+int64(n), f.KnownSize(), off, off+int64(len(p))) {
 				u.Refused = true

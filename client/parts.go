@@ -34,6 +34,7 @@ func newFS(cfg Config) *FS {
 	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
 	fs.ctx = lf.Ctx
 	fs.link = session.NewLink(lf, cfg.Masters, cfg.Dialer, cfg.Host, session.Events{Expired: fs.replace, NewMap: fs.passMap, Orphans: fs.noteOrphans, Receipt: fs.receiptFor})
+	lf.Rates.Gateway, lf.Rates.Hurry, lf.Rates.Waited = cfg.Gateway, fs.link.BeatNow, lf.Activity.Limited
 	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
 	fs.kernel = kernel.New(lf, fs.leases, fs.link.LeaderTime, fs.advice.TurnWithin)
 	fs.changes = queue.New(lf, fs.link, fs.leases, queue.Events{
@@ -49,7 +50,7 @@ func newFS(cfg Config) *FS {
 	shareMetadata(fs)
 	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
 		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.link.Pool, Activity: &fs.life.Activity, Logger: cfg.Logger,
-		Map: fs.link.WaitMap, Root: fs.Root, Revocation: fs.link.Revocation, Peers: fs.link.Peers,
+		Map: fs.link.WaitMap, Root: fs.Root, Revocation: fs.link.Revocation, Peers: fs.link.Peers, Rates: &lf.Rates,
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Skipped: fs.link.ReportSkipped, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})

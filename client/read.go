@@ -23,6 +23,16 @@ const (
 // Read reads up to len(p) bytes at off. A shorter result means the end of the file: there is no
 // io.EOF.
 func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
+	account := f.in.fs.life.Rates.Own()
+	if err := account.BeginRead(ctx, len(p)); err != nil {
+		return 0, err
+	}
+	defer account.EndRead(len(p))
+	return f.readNow(ctx, p, off)
+}
+
+// readNow is Read for a caller that has waited for the rate limits.
+func (f *File) readNow(ctx context.Context, p []byte, off int64) (int, error) {
 	switch {
 	case f.flags&flagAccess == flagWrite:
 		return 0, dfs.EBADF

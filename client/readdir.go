@@ -27,6 +27,7 @@ type Listing struct {
 // ReadDir lists up to limit entries behind the one with that cookie; 0 begins. With plus, each
 // entry has its Attr, unless the inode was just removed or is unavailable. A Listing may be shorter than limit before the end.
 func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, err error) {
+	fs.awaitOperation(ctx)
 	limit = max(1, min(limit, ahead.ListMax))
 	at := fs.leases.Now()
 	var listed lease.RequestTime

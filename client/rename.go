@@ -13,6 +13,7 @@ import (
 // Rename is renameat2(2). It first commits what this client has written to the file. A program that
 // replaces a file by a new version must not find the new name without the bytes after a crash.
 func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) error {
+	fs.awaitOperation(ctx)
 	if err := fs.flushForTrash(ctx, newParent, newName); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 // Rmdir removes an empty folder.
 func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
+	fs.awaitOperation(ctx)
 	if parent.InTrash() {
 		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Rmdir{Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)}}})
 	}

@@ -35,6 +35,7 @@ func (s *SetAttr) owner() bool { return s.Mode != nil || s.UID != nil || s.GID !
 
 // SetAttr changes attributes, and returns all of them.
 func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
+	fs.awaitOperation(ctx)
 	if set.Mode != nil {
 		defer fs.closeToRoot(ino)
 	}

@@ -10,6 +10,7 @@ import (
 
 // Unlink removes a name of anything but a folder.
 func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
+	fs.awaitOperation(ctx)
 	if parent.InTrash() {
 		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}})
 	}

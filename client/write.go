@@ -74,6 +74,10 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	if w.Begins {
 		in.fs.leases.EndParts(nil, in.ino)
 	}
+	if err := in.awaitWrite(ctx, len(p)); err != nil {
+		in.unlockWriting()
+		return 0, err
+	}
 	if w.Direct {
 		in.fs.kernel.Disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}

@@ -70,6 +70,7 @@ func appendExpiry(msg []byte, folder uint64, name string) []byte {
 // replied to a request. So another process writes, if there is one. It reports false if there is no
 // connection.
 func (fs *fileSystem) writeNotifications(ctx context.Context, msg []byte) bool {
+	defer fs.client.Rates().Unblock()() // that request may be waiting for a rate limit
 	if fs.notify != nil {
 		fs.notify(ctx, msg)
 		return true

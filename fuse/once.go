@@ -8,6 +8,7 @@ import (
 	"dfs/internal/activity"
 	"dfs/internal/mount/yield"
 	"dfs/internal/protocol/access"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/receipt"
 )
 
@@ -30,6 +31,9 @@ func (r *request) Value(key any) any {
 	}
 	if _, is := key.(activity.OperationKey); is {
 		return &r.facts
+	}
+	if _, is := key.(allowance.ProgramKey); is {
+		return r
 	}
 	return r.Lazy.Value(key)
 }

@@ -76,6 +76,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if walks[op] {
 		r.awaitRetry()
 	}
+	r.awaitRate()
 	return r
 }
 

@@ -44,6 +44,8 @@ const (
 
 	WebhookTable      = 50 // by a small number
 	SubscriptionTable = 51 // by that number and the hash of a bucket's name
+
+	RateTable = 55 // by the hash of kind and name: rate limits
 )
 
 // Bounds of entries.

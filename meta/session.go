@@ -309,3 +309,6 @@ func (tx *tx) sealAll(id dfs.SessionID) error {
 	}
 	return nil
 }
+
+// JobsMountpoint is how the mountpoint of a session begins by which a master moves data. The master's name follows.
+const JobsMountpoint = "jobs of "

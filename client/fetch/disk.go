@@ -97,6 +97,11 @@ func (fr *Fetcher) Warm(ctx context.Context, pt Part, w diskcache.Warming) error
 	if err != nil {
 		return err
 	}
+	account := fr.cfg.Rates.Own()
+	if err := account.BeginRead(ctx, int(e.Len)); err != nil {
+		return err
+	}
+	defer account.EndRead(int(e.Len))
 	turn := fr.warming[(uint64(e.Chunk)+uint64(e.Record/dfs.PageBytes))%uint64(len(fr.warming))]
 	select {
 	case turn <- struct{}{}: // else each of the neighbours would fetch the record

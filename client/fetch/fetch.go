@@ -441,5 +441,6 @@ func (fr *Fetcher) fetchPieces(ctx context.Context, m *dfs.ClusterMap, e dfs.Fil
 // count counts bytes that a chunk server has returned for a file.
 func (fr *Fetcher) count(ino dfs.Ino, data []byte) {
 	fr.bytes.Add(uint64(len(data)))
+	fr.cfg.Rates.Own().Fetched(len(data))
 	fr.cfg.Activity.Fetched(ino, len(data), 0)
 }

@@ -21,6 +21,7 @@ import (
 	"dfs/client/diskcache"
 	"dfs/internal/activity"
 	"dfs/internal/daemon/probe"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -47,6 +48,7 @@ type Config struct {
 	Pool     *rpc.Pool
 	Peers    *probe.Watcher // learns of servers that do not answer; may be nil
 	Activity *activity.Recorder
+	Rates    *allowance.Meter // may be nil
 	Logger   *slog.Logger
 
 	Map        func(context.Context) (*dfs.ClusterMap, error) // waits for the first one
@@ -168,9 +170,10 @@ func (fr *Fetcher) Fill(ctx context.Context, parts []Part) error {
 	return first
 }
 
-// Aside runs fn in the background, unless too much runs there already.
+// Aside runs fn in the background, unless too much runs there already. Under a rate limit, only saved tokens pay for that.
 func (fr *Fetcher) Aside(fn func(ctx context.Context)) bool {
-	if fr.aside.Add(1) > fr.flow.fetches(time.Now()) || fr.ctx.Err() != nil {
+	n := fr.aside.Add(1)
+	if n > fr.flow.fetches(time.Now()) || float64((n-1)*dfs.RecordBytes) >= fr.cfg.Rates.Own().Saved(allowance.Read) || fr.ctx.Err() != nil {
 		fr.aside.Add(-1)
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/internal/predict"
+	"dfs/internal/protocol/allowance"
 )
 
 // Read-ahead covers a horizon: a multiple of the time that a record takes from an idle server. So windows grow until queues at the
@@ -117,14 +118,16 @@ type Reader struct {
 }
 
 // Advise takes over a read in a file of some size, and returns what to fetch ahead. All readers together get less than half of the cache: the bytes that
-// they have just read stay there too, and must not push out those that they have not.
+// they have just read stay there too, and must not push out those that they have not. Under a rate limit they get only
+// what it allows in horizonMax, or the program would wait for bytes that it needs much later.
 func (fr *Fetcher) Advise(r *Reader, off int64, n int, size int64) (from, to int64) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.places.Size, r.places.Wary = size, fr.flow.debt.Load() > 0
 	need := r.read.add(n, now, min(fr.flow.horizon(), time.Duration(fr.flow.cover.Load())))
-	from, to = r.places.Advise(off, n, need, fr.cfg.CacheBytes*7/16/max(fr.flow.count.Load(), 1))
+	room := min(float64(fr.cfg.CacheBytes*7/16), fr.cfg.Rates.Own().Share(allowance.Read)*horizonMax.Seconds())
+	from, to = r.places.Advise(off, n, need, int64(room)/max(fr.flow.count.Load(), 1))
 	if from < to && now.Sub(r.joined) >= readerIdle/4 {
 		r.joined = now
 		fr.flow.join(r, now)

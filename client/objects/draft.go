@@ -69,7 +69,7 @@ func (d *Draft) Append(ctx context.Context, r io.Reader, n int64) (err error) {
 				return err
 			}
 		}
-		size, large := int64(smallBlock), s.takeLarge()
+		size, large := int64(smallBlock), s.takeLarge(ctx)
 		if ahead = 0; large { // the next block waits until the one small block is free again
 			size, ahead = largeBlock, blocksAhead
 		}

@@ -41,7 +41,7 @@ func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 // It fails with EFBIG if there are more bytes than the target says.
 func (b Bucket) Put(ctx context.Context, t *Target, body io.Reader, digest func() object.Digest) (*Object, error) {
 	large := t.Size > smallBlock
-	if t.Size > largeBlock || large && !b.store.takeLarge() {
+	if t.Size > largeBlock || large && !b.store.takeLarge(ctx) {
 		return b.putDraft(ctx, t, body, digest)
 	}
 	buf := b.store.newBlock(int(t.Size), large)

@@ -108,7 +108,7 @@ func (r *Reader) request(doubts bool) error {
 				return err
 			}
 		}
-		b, size := &block{off: r.off, large: r.release != nil && r.store.takeLarge()}, uint64(smallBlock)
+		b, size := &block{off: r.off, large: r.release != nil && r.store.takeLarge(r.ctx)}, uint64(smallBlock)
 		if b.large {
 			size = largeBlock
 		} else if len(r.blocks) > 0 {

@@ -70,8 +70,18 @@ func (s *Store) Close() error {
 // Stats counts what the store has written.
 func (s *Store) Stats() appender.Stats { return s.app.Stats() }
 
+type smallBlocksKey struct{}
+
+// WithSmallBlocks returns a context for a transfer that is known to be slow. It leaves the large blocks to the others.
+func WithSmallBlocks(ctx context.Context) context.Context {
+	return context.WithValue(ctx, smallBlocksKey{}, true)
+}
+
 // takeLarge takes a large block from the stock, if there is one. It never waits, so slow clients stop no others.
-func (s *Store) takeLarge() bool {
+func (s *Store) takeLarge(ctx context.Context) bool {
+	if ctx.Value(smallBlocksKey{}) != nil {
+		return false
+	}
 	select {
 	case s.stock <- struct{}{}:
 		return true

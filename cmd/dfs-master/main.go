@@ -230,7 +230,7 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 	}
 	cfg.Logger, cfg.Version, cfg.ReadFile = logger, cli.Version(), os.ReadFile
 	cfg.Mover = func(ctx context.Context, masters []string) (server.Mover, error) {
-		fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Host: cfg.Host, Mountpoint: "jobs of " + cfg.Name, Version: cfg.Version, CacheBytes: moverCache, Logger: logger})
+		fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Host: cfg.Host, Mountpoint: meta.JobsMountpoint + cfg.Name, Version: cfg.Version, CacheBytes: moverCache, Logger: logger})
 		return client.Packer{FS: fs}, err
 	}
 	defer context.AfterFunc(cmd.Context(), func() { cli.MustEnd(logger, os.Exit) })()

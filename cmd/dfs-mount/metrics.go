@@ -23,6 +23,8 @@ func (m clientMetrics) Collect(out chan<- prometheus.Metric) {
 	counter("dfs_client_leader_reads_total", "Calls to the leader that change nothing.", st.Asked)
 	counter("dfs_client_commit_waits_total", "Waits until the leader has the queued changes.", st.CommitWaits)
 	counter("dfs_client_recalls_total", "Recalls that the leader has sent.", st.Recalls)
+	limited := prometheus.NewDesc("dfs_client_rate_waited_seconds_total", "Time that calls have waited for rate limits.", nil, nil)
+	out <- prometheus.MustNewConstMetric(limited, prometheus.CounterValue, float64(m.fs.Activity().Total().GetLimitedNanos())/1e9)
 	counter("dfs_client_name_timeouts_total", "Waits of a second or more until the kernel's names in a locked folder had timed out: changes of that folder have stood still.", st.Timeouts.Names)
 	counter("dfs_client_page_timeouts_total", "Leases that ended before the kernel had dropped the file's pages: a mapping may have shown old bytes.", st.Timeouts.Pages)
 	counter("dfs_client_write_timeouts_total", "Leases that ended in the middle of a stalled write: another mount may have seen a part of it.", st.Timeouts.Writes)

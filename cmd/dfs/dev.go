@@ -241,7 +241,7 @@ func (d *dev) startServers(ctx context.Context) error {
 			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile, Dead: d.isEarlierRun, OneServer: d.o.serve != nil && d.o.chunks == 1,
 		}
 		cfg.Mover = func(ctx context.Context, masters []string) (metaserver.Mover, error) {
-			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Host: d.host, Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
+			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Host: d.host, Mountpoint: meta.JobsMountpoint + name, Version: cfg.Version, Logger: cfg.Logger})
 			return client.Packer{FS: fs}, err
 		}
 		if i > 0 {

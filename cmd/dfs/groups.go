@@ -16,7 +16,7 @@ func groupByTask(root *cobra.Command) {
 		{"Get files and space back", "snapshot trash diff log purge free-space"},
 		{"Copy to and from other places", "backup mirror import"},
 		{"Work with files", "clone remove du watch cache lock"},
-		{"Control access and tenants", "auth quota s3 volumes"},
+		{"Control access and tenants", "auth quota rate s3 volumes"},
 	} {
 		root.AddGroup(&cobra.Group{ID: task.title, Title: task.title + ":"})
 		for _, cmd := range root.Commands() {

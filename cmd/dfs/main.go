@@ -13,6 +13,7 @@ import (
 	"dfs/cmd/dfs/internal/cache"
 	"dfs/cmd/dfs/internal/command"
 	"dfs/cmd/dfs/internal/history"
+	"dfs/cmd/dfs/internal/rate"
 	"dfs/internal/cli"
 )
 
@@ -88,6 +89,7 @@ func newCommand() *cobra.Command {
 		interruptible(newDu(g)),
 		interruptible(cache.Command(&g.Env)),
 		newQuota(g),
+		rate.Commands{Env: &g.Env, ConfirmLevel: g.confirmLevel}.Rate(),
 		newMaster(g),
 		newConfig(g),
 		newAuth(g),

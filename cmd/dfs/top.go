@@ -41,6 +41,7 @@ type topRow struct {
 	Recalls    uint64  `json:"recalls"`
 	Fetched    uint64  `json:"fetched_bytes"` // from chunk servers
 	FromDisk   uint64  `json:"disk_cache_bytes"`
+	Limited    float64 `json:"limited_seconds"` // of busy_seconds: waits for rate limits
 }
 
 // Times of dfs top.
@@ -73,6 +74,7 @@ CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list', or a claim
 BUSY is the time of all operations: 200 % means that two wait all the time. RECALLS are leases
 that a client had to return. Many of them on one file mean that machines take turns on it.
 FETCHED comes from chunk servers, DISK-CACHE from the disk cache, and the rest of READ from memory.
+LIMITED is the part of BUSY in which calls wait for a limit of 'dfs rate'.
 What the kernel answers from its cache does not count. --by user also names the keys of S3.
 
 With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
@@ -84,7 +86,7 @@ With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
 			if t.by, err = input.Word(t.by, "client", "folder", "user", "file"); err != nil {
 				return cli.Usagef("--by: %w", err)
 			}
-			if t.order, err = input.Word(t.order, "busy", "operations", "read", "written", "recalls"); err != nil {
+			if t.order, err = input.Word(t.order, "busy", "operations", "read", "written", "recalls", "limited"); err != nil {
 				return cli.Usagef("--sort: %w", err)
 			}
 			req, err := s.request(cmd.Context(), g, args)
@@ -96,7 +98,7 @@ With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
 	}
 	s.register(cmd)
 	cmd.Flags().StringVar(&t.by, "by", "client", "client, folder, user or file")
-	cmd.Flags().StringVar(&t.order, "sort", "busy", "busy, operations, read, written or recalls")
+	cmd.Flags().StringVar(&t.order, "sort", "busy", "busy, operations, read, written, recalls or limited")
 	cmd.Flags().IntVar(&t.most, "rows", 20, "how many rows to show; 0: all")
 	return cmd
 }
@@ -179,6 +181,7 @@ func (t *top) add(r *adminpb.WatchReply) {
 		sum.Recalls += w.GetRecalls()
 		sum.Fetched += w.GetFetched()
 		sum.FromDisk += w.GetFromDisk()
+		sum.Limited += time.Duration(w.GetLimitedNanos()).Seconds()
 	}
 }
 
@@ -217,12 +220,14 @@ func (r topRow) weight(order string) float64 {
 		return float64(r.Written)
 	case "recalls":
 		return float64(r.Recalls)
+	case "limited":
+		return r.Limited
 	}
 	return r.Busy
 }
 
 func (v topView) table() command.Table {
-	t := command.Table{Columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S", "FETCHED/S", "DISK-CACHE/S"}}
+	t := command.Table{Columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S", "FETCHED/S", "DISK-CACHE/S", "LIMITED"}}
 	each := func(n uint64) float64 { return float64(n) / v.Seconds }
 	for _, r := range v.Rows {
 		latency := "-"
@@ -232,7 +237,7 @@ func (v topView) table() command.Table {
 		t.Rows = append(t.Rows, []string{
 			r.Name, text.Number(100*r.Busy/v.Seconds) + " %", text.Number(each(r.Operations)), latency,
 			text.Bytes(uint64(each(r.Read))), text.Bytes(uint64(each(r.Written))), text.Number(each(r.Recalls)),
-			text.Bytes(uint64(each(r.Fetched))), text.Bytes(uint64(each(r.FromDisk))),
+			text.Bytes(uint64(each(r.Fetched))), text.Bytes(uint64(each(r.FromDisk))), text.Number(100*r.Limited/v.Seconds) + " %",
 		})
 	}
 	return t

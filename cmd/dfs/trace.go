@@ -37,6 +37,7 @@ type operationView struct {
 	AtChunks  float64   `json:"chunk_server_seconds"` // without their disks
 	OnDisks   float64   `json:"disk_seconds"`
 	InKernel  float64   `json:"kernel_seconds"`
+	Limited   float64   `json:"limited_seconds"` // of client_seconds: waits for rate limits
 }
 
 // traceLine has fixed widths, because the lines come one by one.
@@ -55,7 +56,7 @@ CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
 TOOK is the time from the kernel's request to the answer. Its parts are:
 
   KERNEL  the mount waits until the kernel has dropped pages or names
-  CLIENT  the mount's process works, or waits for its own programs
+  CLIENT  the mount's process works, or waits for its own programs or a rate limit
   LEADER  it waits for the leader, or through the leader for other mounts
   CHUNKS  it waits for chunk servers, and for the network to them
   DISK    it waits for the disks of chunk servers
@@ -123,7 +124,7 @@ func operationOf(s *adminpb.Session, op *adminpb.WatchReply_Operation, users use
 		Schema: "dfs.trace/v1", Time: time.Unix(0, op.BeganNanos), Client: clientText(s), User: users.of(op.Uid), Key: op.AccessKey, PID: op.Pid,
 		Operation: op.Name, Path: string(op.Path), Exact: cli.Bytes(string(op.Path)), Bytes: op.Bytes, Result: "ok",
 		Seconds: seconds(op.Nanos), InClient: seconds(op.Nanos - op.KernelNanos - op.LeaderNanos - op.ChunkNanos), AtLeader: seconds(op.LeaderNanos),
-		AtChunks: seconds(op.ChunkNanos - op.DiskNanos), OnDisks: seconds(op.DiskNanos), InKernel: seconds(op.KernelNanos),
+		AtChunks: seconds(op.ChunkNanos - op.DiskNanos), OnDisks: seconds(op.DiskNanos), InKernel: seconds(op.KernelNanos), Limited: seconds(op.LimitedNanos),
 	}
 	if op.Errno != 0 {
 		v.Result = unix.ErrnoName(syscall.Errno(op.Errno))

@@ -43,6 +43,12 @@ func readClass(parameters map[string]string) (req *volumepb.CreateVolumeRequest,
 			if req.Files = uint64(files); err != nil || files < 0 {
 				return nil, nil, plugin.Invalid("the class has files=%.40q: want a number, such as 100000 or 1M", value)
 			}
+		case "readrate":
+			req.ReadRate, err = readRate(key, value, input.Rate)
+		case "writerate":
+			req.WriteRate, err = readRate(key, value, input.Rate)
+		case "operationsrate":
+			req.OperationsRate, err = readRate(key, value, input.CountRate)
 		case strings.ToLower(plugin.GroupKey):
 			if _, err := plugin.WholeTree(value); err != nil {
 				return nil, nil, plugin.Invalid("the class has %v", err)
@@ -50,11 +56,26 @@ func readClass(parameters map[string]string) (req *volumepb.CreateVolumeRequest,
 			attributes[plugin.GroupKey] = value
 		default:
 			if !strings.HasPrefix(key, sidecarPrefix) {
-				return nil, nil, plugin.Invalid("the class has the parameter %.40q, which dfs does not know: want policy, trash, schedule, files or fsGroup", key)
+				return nil, nil, plugin.Invalid("the class has the parameter %.40q, which dfs does not know: want policy, trash, schedule, files, readRate, writeRate, operationsRate or fsGroup", key)
 			}
+		}
+		if err != nil {
+			return nil, nil, err
 		}
 	}
 	return req, attributes, nil
+}
+
+// readRate reads a rate limit of a class; 0 is none.
+func readRate(key, value string, parse func(string) (int64, error)) (uint64, error) {
+	if _, err := input.Word(cmp.Or(value, "none"), "none", "off", "unlimited"); err == nil {
+		return 0, nil
+	}
+	n, err := parse(value)
+	if err != nil {
+		return 0, plugin.Invalid("the class has %s=%.40q: %v, or none", key, value, err)
+	}
+	return uint64(n), nil
 }
 
 // size returns the limit for a volume.

@@ -67,6 +67,10 @@ func (s *service) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest
 	if err != nil {
 		return nil, err
 	}
+	if !v.RateLimited && (create.ReadRate > 0 || create.WriteRate > 0 || create.OperationsRate > 0) {
+		// This code makes Kubernetes repeat the call, and delete the volume if its claim goes meanwhile.
+		return nil, status.Error(codes.Unavailable, "the class has a rate, and the masters are of a version without rate limits: update them")
+	}
 	made := volume(v)
 	made.VolumeContext = attributes
 	return &csi.CreateVolumeResponse{Volume: made}, nil

@@ -32,7 +32,8 @@ type Operation struct {
 	last    atomic.Int32 // the Party of the last wait, plus one
 	waiting atomic.Bool
 	waited  [parties]atomic.Int64
-	disk    Busy // within the waits for chunk servers
+	limited atomic.Int64 // nanoseconds of waits for rate limits
+	disk    Busy         // within the waits for chunk servers
 }
 
 // recall is the kind of an Operation that no program has asked for.
@@ -40,7 +41,7 @@ const recall = "recall"
 
 // Recorder counts operations. The zero Recorder is ready.
 type Recorder struct {
-	operations, nanos, read, written, recalls atomic.Uint64
+	operations, nanos, read, written, recalls, limited atomic.Uint64
 
 	rowsMax, tracedMax atomic.Int64 // in a report; 0: no admin wants them
 
@@ -80,7 +81,7 @@ func (r *Recorder) Total() *metapb.Work {
 	if r.operations.Load() == 0 && r.recalls.Load() == 0 {
 		return nil
 	}
-	return &metapb.Work{Operations: r.operations.Load(), Nanos: r.nanos.Load(), Read: r.read.Load(), Written: r.written.Load(), Recalls: r.recalls.Load()}
+	return &metapb.Work{Operations: r.operations.Load(), Nanos: r.nanos.Load(), Read: r.read.Load(), Written: r.written.Load(), Recalls: r.recalls.Load(), LimitedNanos: r.limited.Load()}
 }
 
 // OperationKey finds the *Operation in a context. A context may answer it also while no admin traces.
@@ -103,7 +104,7 @@ func (r *Recorder) End(op *Operation) {
 		r.written.Add(uint64(op.Written))
 	}
 	if r.Watched() {
-		r.record(op, int64(op.UID), &metapb.Work{Operations: 1, Nanos: uint64(op.Took), Read: uint64(op.Read), Written: uint64(op.Written)})
+		r.record(op, int64(op.UID), &metapb.Work{Operations: 1, Nanos: uint64(op.Took), Read: uint64(op.Read), Written: uint64(op.Written), LimitedNanos: uint64(op.limited.Load())})
 	}
 }
 
@@ -166,7 +167,7 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 		}
 		r.traced = append(r.traced, &metapb.Activity_Operation{
 			Name: op.Kind, Place: place, Uid: userOf(uid), Pid: op.PID, AccessKey: op.AccessKey, BeganNanos: op.Began.UnixNano(), Nanos: int64(op.Took),
-			LeaderNanos: op.waited[Leader].Load(), ChunkNanos: op.waited[Chunks].Load(), KernelNanos: op.waited[Kernel].Load(),
+			LeaderNanos: op.waited[Leader].Load(), ChunkNanos: op.waited[Chunks].Load(), KernelNanos: op.waited[Kernel].Load(), LimitedNanos: op.limited.Load(),
 			DiskNanos: min(int64(op.disk.Total()), op.waited[Chunks].Load()), Bytes: uint64(op.Read + op.Written), Errno: uint32(op.Errno),
 		})
 	}
@@ -199,4 +200,5 @@ func count(rows map[key]*metapb.Work, k key, w *metapb.Work, most int) {
 	sum.Recalls += w.Recalls
 	sum.Fetched += w.Fetched
 	sum.FromDisk += w.FromDisk
+	sum.LimitedNanos += w.LimitedNanos
 }

@@ -58,6 +58,14 @@ func (w Waiting) End() {
 	}
 }
 
+// Limited notes that the operation in ctx has waited for a rate limit.
+func (r *Recorder) Limited(ctx context.Context, took time.Duration) {
+	r.limited.Add(uint64(took))
+	if op, _ := ctx.Value(OperationKey{}).(*Operation); op != nil {
+		op.limited.Add(int64(took))
+	}
+}
+
 // Disk notes that the disk of a chunk server has worked for the operation in ctx, up to now.
 func (r *Recorder) Disk(ctx context.Context, took time.Duration) {
 	if op := r.traces(ctx); op != nil {

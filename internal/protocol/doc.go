@@ -10,6 +10,7 @@
 //   - nonce is the number with which a client opens a session.
 //   - evicted tells an evicted session from an expired one.
 //   - throttle holds a client's requests back while the leader is busy.
+//   - allowance keeps a client within its shares of rate limits.
 //   - redundancy says how safe rewritten bytes must stay.
 //
 // They import neither side.

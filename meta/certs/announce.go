@@ -23,7 +23,7 @@ import (
 
 // announcedMethods are the calls that are noted when they have succeeded. Streams and a few others note themselves first.
 var announcedMethods = strings.Fields(`AddMaster RemoveMaster SetServer SetConfig StartJob ControlJob StartTreeJob Evict Mute
-	CreateSnapshot CreateFolderSnapshot FolderSchedule RemoveSnapshot HoldSnapshot Purge FreeSpace FreeHistory LimitHistory SetTrash SetQuota
+	CreateSnapshot CreateFolderSnapshot FolderSchedule RemoveSnapshot HoldSnapshot Purge FreeSpace FreeHistory LimitHistory SetTrash SetQuota SetRate
 	Enable NewToken PrepareArea Revoke Readmit SetSecurity AddAccessKey SetKeyPolicy SetKeyTrust RemoveAccessKey PutBucket RenameClass SetAging SetStorageClass`)
 
 // withdrawTimeout bounds the removal of an announcement.

@@ -145,5 +145,5 @@ func (l *leadership) addWork(out *adminpb.StatusReply) {
 }
 
 func workForAdmin(w *metapb.Work) *adminpb.Work {
-	return &adminpb.Work{Operations: w.GetOperations(), Nanos: w.GetNanos(), Read: w.GetRead(), Written: w.GetWritten(), Recalls: w.GetRecalls(), Fetched: w.GetFetched(), FromDisk: w.GetFromDisk()}
+	return &adminpb.Work{Operations: w.GetOperations(), Nanos: w.GetNanos(), Read: w.GetRead(), Written: w.GetWritten(), Recalls: w.GetRecalls(), Fetched: w.GetFetched(), FromDisk: w.GetFromDisk(), LimitedNanos: w.GetLimitedNanos()}
 }

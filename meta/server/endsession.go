@@ -24,6 +24,7 @@ func (l *leadership) removeSession(id dfs.SessionID) {
 	l.forget(id)
 	l.leases.Drop(id)
 	l.locks.Drop(id)
+	l.rates.Forget(id)
 }
 
 // closeSession ends a session in the replicated state and on this leader. First it commits from intents what the

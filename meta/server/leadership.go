@@ -26,6 +26,7 @@ import (
 	"dfs/meta/mirrors"
 	"dfs/meta/query"
 	"dfs/meta/raft/group"
+	"dfs/meta/rates"
 	"dfs/meta/s3/objects"
 	"dfs/meta/tree/bulk"
 	"dfs/meta/tree/quota"
@@ -60,6 +61,7 @@ type leadership struct {
 	objects     *objects.Leader
 	volumes     *volumes.Leader
 	mirrors     *mirrors.Leader
+	rates       *rates.Leader
 
 	history     *history.Keeper
 	quotas      *quota.Keeper
@@ -186,6 +188,9 @@ func (l *leadership) takeOver() error {
 		return err
 	}
 	if err := l.volumes.Load(); err != nil {
+		return err
+	}
+	if err := l.rates.Load(); err != nil {
 		return err
 	}
 	if err := l.resumeCuts(); err != nil {

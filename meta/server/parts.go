@@ -65,6 +65,7 @@ func (l *leadership) addParts() {
 		},
 	})
 	l.feedWaiters = feed.NewWaiters(s.node.Events())
+	l.rates = leadRates(l)
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, SetConfig: audited{l.s}.SetConfig, EndSession: l.closeSession, LeftGroups: l.objects.LeftGroups})
 	l.subvolumes.Refuse = l.mirrors.RefuseBoundary

@@ -291,6 +291,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
 	mirrorpb.RegisterMirrorsServer(s.grpc, mirrorsService(s))
 	adminpb.RegisterClassesServer(s.certs.Announcing(s.grpc), classesService(s))
+	adminpb.RegisterRatesServer(s.certs.Announcing(s.grpc), ratesService(s))
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.offloads = newOffloads(s)
 	metapb.RegisterErrandServer(s.grpc, s.offloads)

@@ -100,14 +100,13 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	out.TakesClosed = s.node.Level() >= format.Feed
 	out.Starts, out.LastChange = s.hearing.Load().Progress()
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
-	var restrict dfs.Restrictions
-	var phase meta.Phase
+	var session meta.Session
 	err := s.read(ctx, func(v meta.View) error {
 		state, exists, err := v.Session(id)
 		if err != nil {
 			return err
 		}
-		out.Expired, restrict, phase = !exists, state.Restrict, state.Phase
+		out.Expired, session = !exists, state
 		epoch, err := v.Epoch()
 		out.MapEpoch = uint64(epoch)
 		return err
@@ -139,10 +138,10 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	l.leases.Heard(id)
 	l.leases.NoteFeatures(id, req.Understands)
 	l.leases.NoteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
-	l.register(id, restrict, false)
+	l.register(id, session.Restrict, false)
 	complete, err := l.reported(id, req) // first, because leases keep the files that were opened under them
 	if err == nil {
-		err = l.leases.EnterPhase(id, phase, meta.Phase(req.Phase))
+		err = l.leases.EnterPhase(id, session.Phase, meta.Phase(req.Phase))
 	}
 	if err != nil {
 		return nil, err
@@ -158,6 +157,9 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		}
 	}
 	if err := l.noteCaller(ctx, id); err != nil {
+		return nil, err
+	}
+	if out.Shares, err = sharesOf(ctx, l, session, req.Rates); err != nil {
 		return nil, err
 	}
 	l.noteWork(id, req.Work)

@@ -21,7 +21,7 @@ import (
 // leadVolumes makes a term's part of volumes.
 func leadVolumes(l *leadership) *volumes.Leader {
 	return volumes.Lead(l.duties, volumes.Config{
-		Subvolumes: l.subvolumes, Quotas: l.quotas, History: l.history, Trees: l.trees, Chunks: l.keeper, Space: l.s.capacity, EndSession: l.closeSession,
+		Subvolumes: l.subvolumes, Quotas: l.quotas, History: l.history, Trees: l.trees, Chunks: l.keeper, Space: l.s.capacity, EndSession: l.closeSession, Rates: l.rates,
 		SessionsOf: func(admission uint64) (ids []dfs.SessionID) {
 			l.mu.Lock()
 			defer l.mu.Unlock()

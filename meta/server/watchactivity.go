@@ -209,7 +209,7 @@ func (n *namer) addOperations(v meta.View, report *metapb.Activity, out *adminpb
 		}
 		out.Operations = append(out.Operations, &adminpb.WatchReply_Operation{
 			Name: op.Name, Path: tail(whole), Uid: op.Uid, Pid: op.Pid, BeganNanos: op.BeganNanos, Nanos: op.Nanos,
-			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, KernelNanos: op.KernelNanos, DiskNanos: op.DiskNanos,
+			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, KernelNanos: op.KernelNanos, DiskNanos: op.DiskNanos, LimitedNanos: op.LimitedNanos,
 			Bytes: op.Bytes, Errno: op.Errno, AccessKey: op.AccessKey,
 		})
 	}

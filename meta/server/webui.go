@@ -30,7 +30,7 @@ func (s *Server) startPage() {
 	if s.page, err = webui.Start(webui.Config{
 		Listen: s.cfg.PageListen, Master: s.cfg.Name, Hosts: []string{host, s.cfg.Host}, Logger: s.logger, Now: s.cfg.Now,
 		FS: s.cfg.FS, OwnFile: filepath.Join(s.cfg.Dir, pageFile), GivenFile: s.cfg.PageCertificate,
-		Leader: leader.admin, Leaderless: s.leaderless, AccessKeys: leader.accessKeys, Buckets: leader.buckets,
+		Leader: leader.admin, Leaderless: s.leaderless, AccessKeys: leader.accessKeys, Buckets: leader.buckets, Rates: leader.rates,
 	}); err != nil {
 		s.logger.Warn("this master serves no page: see --page-listen and --page-certificate", "err", err)
 		return
@@ -81,6 +81,14 @@ func (connect pageSource) buckets(ctx context.Context) (first []webui.Bucket, mo
 		first = append(first, webui.Bucket{Name: b.Name, Path: string(b.Path), UID: b.Owner.GetCred().GetUid()})
 	}
 	return first, r.GetNext() != 0, err
+}
+
+func (connect pageSource) rates(ctx context.Context, req *adminpb.ListRatesRequest) (*adminpb.ListRatesReply, error) {
+	conn, err := connect()
+	if err != nil {
+		return nil, err
+	}
+	return adminpb.NewRatesClient(conn).ListRates(ctx, req)
 }
 
 // PageLink makes a link for a login. The login lasts only while the caller would be let in.

@@ -89,6 +89,11 @@ func (c *content) prefetch(ctx context.Context, r *tree.Record, extents []*mirro
 	c.group.Go(func() error {
 		defer close(c.fetched)
 		defer c.fetches.Release(1)
+		account := c.fs.Rates().Own()
+		if account.BeginRead(ctx, len(bytes)) != nil {
+			return nil
+		}
+		defer account.EndRead(len(bytes))
 		ctx, cancel := c.fs.Gateway().Bound(ctx)
 		defer cancel()
 		if c.fs.Gateway().Fetcher().Fill(ctx, parts) == nil { // else the bytes may have moved, and ReadAt asks where to

@@ -783,9 +783,10 @@ type Work struct {
 	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
 	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
 	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
-	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                   // of leases, for other clients
-	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                   // in a row: bytes from chunk servers
-	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"` // in a row: bytes from the disk cache
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                               // of leases, for other clients
+	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                               // in a row: bytes from chunk servers
+	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`             // in a row: bytes from the disk cache
+	LimitedNanos  uint64                 `protobuf:"varint,8,opt,name=limited_nanos,json=limitedNanos,proto3" json:"limited_nanos,omitempty"` // of nanos: waits for rate limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -865,6 +866,13 @@ func (x *Work) GetFetched() uint64 {
 func (x *Work) GetFromDisk() uint64 {
 	if x != nil {
 		return x.FromDisk
+	}
+	return 0
+}
+
+func (x *Work) GetLimitedNanos() uint64 {
+	if x != nil {
+		return x.LimitedNanos
 	}
 	return 0
 }
@@ -8448,6 +8456,7 @@ type WatchReply_Operation struct {
 	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
 	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
 	AccessKey     string                 `protobuf:"bytes,13,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
+	LimitedNanos  int64                  `protobuf:"varint,14,opt,name=limited_nanos,json=limitedNanos,proto3" json:"limited_nanos,omitempty"` // of nanos: waits for rate limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8571,6 +8580,13 @@ func (x *WatchReply_Operation) GetAccessKey() string {
 		return x.AccessKey
 	}
 	return ""
+}
+
+func (x *WatchReply_Operation) GetLimitedNanos() int64 {
+	if x != nil {
+		return x.LimitedNanos
+	}
+	return 0
 }
 
 type UsageReply_Line struct {
@@ -8849,7 +8865,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x05class\x18\x06 \x01(\tR\x05class\x12!\n" +
 	"\tencrypted\x18\a \x01(\bH\x00R\tencrypted\x88\x01\x01B\f\n" +
 	"\n" +
-	"_encrypted\"\xbb\x01\n" +
+	"_encrypted\"\xe0\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -8859,13 +8875,14 @@ const file_admin_proto_rawDesc = "" +
 	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
 	"\arecalls\x18\x05 \x01(\x04R\arecalls\x12\x18\n" +
 	"\afetched\x18\x06 \x01(\x04R\afetched\x12\x1b\n" +
-	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\"x\n" +
+	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\x12#\n" +
+	"\rlimited_nanos\x18\b \x01(\x04R\flimitedNanos\"x\n" +
 	"\fWatchRequest\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\bR\n" +
 	"operations\x12\x1a\n" +
 	"\bsessions\x18\x02 \x03(\x04R\bsessions\x12,\n" +
-	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\xd7\x05\n" +
+	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\xfc\x05\n" +
 	"\n" +
 	"WatchReply\x12/\n" +
 	"\asession\x18\x01 \x01(\v2\x15.dfs.admin.v1.SessionR\asession\x120\n" +
@@ -8881,7 +8898,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x04work\x18\x04 \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x1d\n" +
 	"\n" +
 	"access_key\x18\x05 \x01(\tR\taccessKeyB\x06\n" +
-	"\x04_uid\x1a\xec\x02\n" +
+	"\x04_uid\x1a\x91\x03\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x15\n" +
@@ -8900,7 +8917,8 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"disk_nanos\x18\f \x01(\x03R\tdiskNanos\x12\x1d\n" +
 	"\n" +
-	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
+	"access_key\x18\r \x01(\tR\taccessKey\x12#\n" +
+	"\rlimited_nanos\x18\x0e \x01(\x03R\flimitedNanosB\x06\n" +
 	"\x04_uid\"\x11\n" +
 	"\x0fPageLinkRequest\"E\n" +
 	"\rPageLinkReply\x12\x12\n" +

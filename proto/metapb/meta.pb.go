@@ -2012,6 +2012,7 @@ type HeartbeatRequest struct {
 	Top           uint64                 `protobuf:"fixed64,12,opt,name=top,proto3" json:"top,omitempty"`                                     // programs reach only what is below this folder; 0: the client does not say
 	Phase         uint64                 `protobuf:"varint,13,opt,name=phase,proto3" json:"phase,omitempty"`                                  // grows by one when the session begins to rest, and when it wakes. Odd: it uses no lease, and open is complete
 	Striped       []uint64               `protobuf:"varint,14,rep,packed,name=striped,proto3" json:"striped,omitempty"`                       // those in keep that are stripe leases
+	Rates         *RateReport            `protobuf:"bytes,30,opt,name=rates,proto3" json:"rates,omitempty"`                                   // missing: the client ignores rate limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2144,6 +2145,13 @@ func (x *HeartbeatRequest) GetStriped() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetRates() *RateReport {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
 type HeartbeatReply struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Expired          bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
@@ -2167,6 +2175,7 @@ type HeartbeatReply struct {
 	Tight            bool                   `protobuf:"varint,21,opt,name=tight,proto3" json:"tight,omitempty"`                                               // the chunk servers may lack space for the writes that clients have buffered
 	Exhausted        bool                   `protobuf:"varint,22,opt,name=exhausted,proto3" json:"exhausted,omitempty"`                                       // full, and the masters are about to take no commit at all
 	TakesClosed      bool                   `protobuf:"varint,23,opt,name=takes_closed,json=takesClosed,proto3" json:"takes_closed,omitempty"`                // the format level allows for Mutation.closed
+	Shares           []*RateShare           `protobuf:"bytes,30,rep,name=shares,proto3" json:"shares,omitempty"`                                              // of all rate limits that the session has to obey
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2348,6 +2357,144 @@ func (x *HeartbeatReply) GetTakesClosed() bool {
 	return false
 }
 
+func (x *HeartbeatReply) GetShares() []*RateShare {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+// RateReport is what a client has used of its shares since its last report. Lists of numbers have read bytes, written bytes
+// and operations, in this order.
+type RateReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gateway       bool                   `protobuf:"varint,1,opt,name=gateway,proto3" json:"gateway,omitempty"` // it also wants shares of the limits of access keys
+	Nanos         int64                  `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"`     // since the last report
+	Uses          []*RateReport_Use      `protobuf:"bytes,3,rep,name=uses,proto3" json:"uses,omitempty"`        // without the limits that it has not used
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RateReport) Reset() {
+	*x = RateReport{}
+	mi := &file_meta_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateReport) ProtoMessage() {}
+
+func (x *RateReport) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateReport.ProtoReflect.Descriptor instead.
+func (*RateReport) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RateReport) GetGateway() bool {
+	if x != nil {
+		return x.Gateway
+	}
+	return false
+}
+
+func (x *RateReport) GetNanos() int64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *RateReport) GetUses() []*RateReport_Use {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
+// RateShare is a session's part of a rate limit. Its lists are as in RateReport, and have 0 where nothing is limited.
+type RateShare struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         uint64                 `protobuf:"fixed64,1,opt,name=limit,proto3" json:"limit,omitempty"`        // the hash of its kind and name
+	Key           bool                   `protobuf:"varint,2,opt,name=key,proto3" json:"key,omitempty"`             // it counts only for the requests of an access key
+	Share         []float64              `protobuf:"fixed64,3,rep,packed,name=share,proto3" json:"share,omitempty"` // each second
+	Whole         []float64              `protobuf:"fixed64,4,rep,packed,name=whole,proto3" json:"whole,omitempty"` // the limit itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RateShare) Reset() {
+	*x = RateShare{}
+	mi := &file_meta_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateShare) ProtoMessage() {}
+
+func (x *RateShare) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateShare.ProtoReflect.Descriptor instead.
+func (*RateShare) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RateShare) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *RateShare) GetKey() bool {
+	if x != nil {
+		return x.Key
+	}
+	return false
+}
+
+func (x *RateShare) GetShare() []float64 {
+	if x != nil {
+		return x.Share
+	}
+	return nil
+}
+
+func (x *RateShare) GetWhole() []float64 {
+	if x != nil {
+		return x.Whole
+	}
+	return nil
+}
+
 // Work counts what a client has done for programs.
 type Work struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2355,16 +2502,17 @@ type Work struct {
 	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
 	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
 	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
-	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                   // of leases, for other clients
-	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                   // in a row: bytes from chunk servers
-	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"` // in a row: bytes from the disk cache
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                               // of leases, for other clients
+	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                               // in a row: bytes from chunk servers
+	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`             // in a row: bytes from the disk cache
+	LimitedNanos  uint64                 `protobuf:"varint,8,opt,name=limited_nanos,json=limitedNanos,proto3" json:"limited_nanos,omitempty"` // of nanos: waits for rate limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2524,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2537,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{27}
+	return file_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Work) GetOperations() uint64 {
@@ -2441,6 +2589,13 @@ func (x *Work) GetFromDisk() uint64 {
 	return 0
 }
 
+func (x *Work) GetLimitedNanos() uint64 {
+	if x != nil {
+		return x.LimitedNanos
+	}
+	return 0
+}
+
 // Place is an inode, or a name in a folder, or both.
 type Place struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2453,7 +2608,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2620,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2633,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28}
+	return file_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -2514,7 +2669,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2681,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2694,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29}
+	return file_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Activity) GetSession() uint64 {
@@ -2578,7 +2733,7 @@ type ReportActivityReply struct {
 
 func (x *ReportActivityReply) Reset() {
 	*x = ReportActivityReply{}
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2745,7 @@ func (x *ReportActivityReply) String() string {
 func (*ReportActivityReply) ProtoMessage() {}
 
 func (x *ReportActivityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2758,7 @@ func (x *ReportActivityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportActivityReply.ProtoReflect.Descriptor instead.
 func (*ReportActivityReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{30}
+	return file_meta_proto_rawDescGZIP(), []int{32}
 }
 
 type CloseSessionRequest struct {
@@ -2621,7 +2776,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2788,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2801,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{31}
+	return file_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -2711,7 +2866,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2723,7 +2878,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2736,7 +2891,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{32}
+	return file_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Reclaim) GetLeaseTerm() uint64 {
@@ -2779,7 +2934,7 @@ type LockMove struct {
 
 func (x *LockMove) Reset() {
 	*x = LockMove{}
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +2946,7 @@ func (x *LockMove) String() string {
 func (*LockMove) ProtoMessage() {}
 
 func (x *LockMove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +2959,7 @@ func (x *LockMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMove.ProtoReflect.Descriptor instead.
 func (*LockMove) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LockMove) GetIno() uint64 {
@@ -2840,7 +2995,7 @@ type CloseSessionReply struct {
 
 func (x *CloseSessionReply) Reset() {
 	*x = CloseSessionReply{}
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2852,7 +3007,7 @@ func (x *CloseSessionReply) String() string {
 func (*CloseSessionReply) ProtoMessage() {}
 
 func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2865,7 +3020,7 @@ func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionReply.ProtoReflect.Descriptor instead.
 func (*CloseSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CloseSessionReply) GetNoHeir() bool {
@@ -2909,7 +3064,7 @@ type MutateRequest struct {
 
 func (x *MutateRequest) Reset() {
 	*x = MutateRequest{}
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3076,7 @@ func (x *MutateRequest) String() string {
 func (*MutateRequest) ProtoMessage() {}
 
 func (x *MutateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3089,7 @@ func (x *MutateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateRequest.ProtoReflect.Descriptor instead.
 func (*MutateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MutateRequest) GetSession() uint64 {
@@ -2986,7 +3141,7 @@ type MutateReply struct {
 
 func (x *MutateReply) Reset() {
 	*x = MutateReply{}
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3153,7 @@ func (x *MutateReply) String() string {
 func (*MutateReply) ProtoMessage() {}
 
 func (x *MutateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3166,7 @@ func (x *MutateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateReply.ProtoReflect.Descriptor instead.
 func (*MutateReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MutateReply) GetReplies() []*MutationReply {
@@ -3094,7 +3249,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3261,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3274,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Mutation) GetSeq() uint64 {
@@ -3444,7 +3599,7 @@ type Premise struct {
 
 func (x *Premise) Reset() {
 	*x = Premise{}
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3456,7 +3611,7 @@ func (x *Premise) String() string {
 func (*Premise) ProtoMessage() {}
 
 func (x *Premise) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3469,7 +3624,7 @@ func (x *Premise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Premise.ProtoReflect.Descriptor instead.
 func (*Premise) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Premise) GetIno() uint64 {
@@ -3528,7 +3683,7 @@ type MutationReply struct {
 
 func (x *MutationReply) Reset() {
 	*x = MutationReply{}
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3695,7 @@ func (x *MutationReply) String() string {
 func (*MutationReply) ProtoMessage() {}
 
 func (x *MutationReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3708,7 @@ func (x *MutationReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationReply.ProtoReflect.Descriptor instead.
 func (*MutationReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MutationReply) GetErrno() uint32 {
@@ -3652,7 +3807,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3664,7 +3819,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3677,7 +3832,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -3761,7 +3916,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +3928,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +3941,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -3820,7 +3975,7 @@ type Unlink struct {
 
 func (x *Unlink) Reset() {
 	*x = Unlink{}
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +3987,7 @@ func (x *Unlink) String() string {
 func (*Unlink) ProtoMessage() {}
 
 func (x *Unlink) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +4000,7 @@ func (x *Unlink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlink.ProtoReflect.Descriptor instead.
 func (*Unlink) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Unlink) GetParent() uint64 {
@@ -3872,7 +4027,7 @@ type Rmdir struct {
 
 func (x *Rmdir) Reset() {
 	*x = Rmdir{}
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4039,7 @@ func (x *Rmdir) String() string {
 func (*Rmdir) ProtoMessage() {}
 
 func (x *Rmdir) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4052,7 @@ func (x *Rmdir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rmdir.ProtoReflect.Descriptor instead.
 func (*Rmdir) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Rmdir) GetParent() uint64 {
@@ -3928,7 +4083,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4095,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4108,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Rename) GetParent() uint64 {
@@ -4017,7 +4172,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4029,7 +4184,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4042,7 +4197,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -4134,7 +4289,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4301,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4314,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -4200,7 +4355,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4367,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4380,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -4254,7 +4409,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4421,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4434,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Commit) GetFiles() []*FileCommit {
@@ -4320,7 +4475,7 @@ type FileCommit struct {
 
 func (x *FileCommit) Reset() {
 	*x = FileCommit{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4487,7 @@ func (x *FileCommit) String() string {
 func (*FileCommit) ProtoMessage() {}
 
 func (x *FileCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4500,7 @@ func (x *FileCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileCommit.ProtoReflect.Descriptor instead.
 func (*FileCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FileCommit) GetIno() uint64 {
@@ -4421,7 +4576,7 @@ type Closed struct {
 
 func (x *Closed) Reset() {
 	*x = Closed{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4588,7 @@ func (x *Closed) String() string {
 func (*Closed) ProtoMessage() {}
 
 func (x *Closed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4601,7 @@ func (x *Closed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed.ProtoReflect.Descriptor instead.
 func (*Closed) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Closed) GetFiles() []*Closed_File {
@@ -4468,7 +4623,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4635,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4648,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -4543,7 +4698,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4710,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4723,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -4653,7 +4808,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4820,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4833,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -4719,7 +4874,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4731,7 +4886,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4744,7 +4899,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -4773,7 +4928,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +4940,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +4953,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -4842,7 +4997,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +5009,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +5022,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -4916,7 +5071,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4928,7 +5083,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4941,7 +5096,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -4969,7 +5124,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5136,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5149,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -5028,7 +5183,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5195,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5208,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -5086,7 +5241,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5098,7 +5253,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5111,7 +5266,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LookupRequest) GetParent() uint64 {
@@ -5185,7 +5340,7 @@ type LookupReply struct {
 
 func (x *LookupReply) Reset() {
 	*x = LookupReply{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5352,7 @@ func (x *LookupReply) String() string {
 func (*LookupReply) ProtoMessage() {}
 
 func (x *LookupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5365,7 @@ func (x *LookupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupReply.ProtoReflect.Descriptor instead.
 func (*LookupReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LookupReply) GetErrno() uint32 {
@@ -5279,7 +5434,7 @@ type GetAttrRequest struct {
 
 func (x *GetAttrRequest) Reset() {
 	*x = GetAttrRequest{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5446,7 @@ func (x *GetAttrRequest) String() string {
 func (*GetAttrRequest) ProtoMessage() {}
 
 func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5459,7 @@ func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrRequest.ProtoReflect.Descriptor instead.
 func (*GetAttrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetAttrRequest) GetIno() uint64 {
@@ -5382,7 +5537,7 @@ type GetAttrReply struct {
 
 func (x *GetAttrReply) Reset() {
 	*x = GetAttrReply{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5394,7 +5549,7 @@ func (x *GetAttrReply) String() string {
 func (*GetAttrReply) ProtoMessage() {}
 
 func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5407,7 +5562,7 @@ func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrReply.ProtoReflect.Descriptor instead.
 func (*GetAttrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetAttrReply) GetErrno() uint32 {
@@ -5449,7 +5604,7 @@ type MissedNames struct {
 
 func (x *MissedNames) Reset() {
 	*x = MissedNames{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5461,7 +5616,7 @@ func (x *MissedNames) String() string {
 func (*MissedNames) ProtoMessage() {}
 
 func (x *MissedNames) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5474,7 +5629,7 @@ func (x *MissedNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
 func (*MissedNames) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MissedNames) GetNames() []*MissedNames_Name {
@@ -5504,7 +5659,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5671,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5684,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -5580,7 +5735,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5747,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5760,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -5656,7 +5811,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5668,7 +5823,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5681,7 +5836,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -5732,7 +5887,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5899,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5912,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -5809,7 +5964,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +5976,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +5989,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -5882,7 +6037,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +6049,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +6062,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -5934,7 +6089,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5946,7 +6101,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5959,7 +6114,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -5996,7 +6151,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6008,7 +6163,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6021,7 +6176,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -6112,7 +6267,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6124,7 +6279,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6137,7 +6292,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -6210,7 +6365,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6222,7 +6377,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6235,7 +6390,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -6290,7 +6445,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6457,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6470,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -6342,7 +6497,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6354,7 +6509,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6367,7 +6522,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -6396,7 +6551,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6563,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6576,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -6462,7 +6617,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6474,7 +6629,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6487,7 +6642,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -6515,7 +6670,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +6682,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +6695,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -6574,7 +6729,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6586,7 +6741,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6599,7 +6754,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -6629,7 +6784,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +6796,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +6809,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -6702,7 +6857,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6714,7 +6869,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6727,7 +6882,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -6755,7 +6910,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6767,7 +6922,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6780,7 +6935,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -6813,7 +6968,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +6980,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +6993,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -6859,7 +7014,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6871,7 +7026,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6884,7 +7039,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -6916,7 +7071,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6928,7 +7083,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6941,7 +7096,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 type GetLockRequest struct {
@@ -6955,7 +7110,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6967,7 +7122,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6980,7 +7135,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -7015,7 +7170,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7027,7 +7182,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7040,7 +7195,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -7075,7 +7230,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7087,7 +7242,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7100,7 +7255,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -7137,7 +7292,7 @@ type StatFSReply struct {
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7149,7 +7304,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7162,7 +7317,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -7216,7 +7371,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7228,7 +7383,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7241,7 +7396,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Server) GetId() uint64 {
@@ -7318,7 +7473,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7330,7 +7485,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7343,7 +7498,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -7419,7 +7574,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7431,7 +7586,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7444,7 +7599,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -7471,7 +7626,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7638,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7651,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *HelloRequest) GetWrongClock() bool {
@@ -7533,7 +7688,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7545,7 +7700,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7558,7 +7713,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -7658,7 +7813,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7670,7 +7825,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7683,7 +7838,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -7733,7 +7888,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7745,7 +7900,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7758,7 +7913,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -7803,7 +7958,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7815,7 +7970,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7828,7 +7983,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -7883,7 +8038,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7895,7 +8050,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7908,7 +8063,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -7937,7 +8092,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7949,7 +8104,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7962,7 +8117,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -8004,7 +8159,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8016,7 +8171,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8029,7 +8184,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -8063,7 +8218,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8075,7 +8230,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8088,7 +8243,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -8117,7 +8272,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8129,7 +8284,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8142,7 +8297,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -8184,7 +8339,7 @@ type GroupDigest struct {
 
 func (x *GroupDigest) Reset() {
 	*x = GroupDigest{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8196,7 +8351,7 @@ func (x *GroupDigest) String() string {
 func (*GroupDigest) ProtoMessage() {}
 
 func (x *GroupDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8209,7 +8364,7 @@ func (x *GroupDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDigest.ProtoReflect.Descriptor instead.
 func (*GroupDigest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GroupDigest) GetGroup() uint32 {
@@ -8240,7 +8395,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8252,7 +8407,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8265,7 +8420,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -8321,7 +8476,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8333,7 +8488,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8346,7 +8501,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -8380,7 +8535,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8392,7 +8547,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8405,7 +8560,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -8432,7 +8587,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8444,7 +8599,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8457,7 +8612,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -8489,7 +8644,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8501,7 +8656,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8514,7 +8669,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -8579,7 +8734,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8591,7 +8746,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8604,7 +8759,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -8646,7 +8801,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8658,7 +8813,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8671,7 +8826,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -8705,7 +8860,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8717,7 +8872,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8730,7 +8885,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -8761,7 +8916,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8773,7 +8928,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8786,7 +8941,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -8839,7 +8994,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8851,7 +9006,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8864,7 +9019,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_proto_rawDescGZIP(), []int{116}
 }
 
 type LeaveRequest struct {
@@ -8877,7 +9032,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8889,7 +9044,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8902,7 +9057,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -8927,7 +9082,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8939,7 +9094,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8952,7 +9107,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_proto_rawDescGZIP(), []int{118}
 }
 
 type ConfirmRequest struct {
@@ -8965,7 +9120,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8977,7 +9132,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8990,7 +9145,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{117}
+	return file_meta_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -9016,7 +9171,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9028,7 +9183,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9041,7 +9196,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{118}
+	return file_meta_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -9049,6 +9204,82 @@ func (x *ConfirmReply) GetOwn() bool {
 		return x.Own
 	}
 	return false
+}
+
+type RateReport_Use struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         uint64                 `protobuf:"fixed64,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	Share         []float64              `protobuf:"fixed64,2,rep,packed,name=share,proto3" json:"share,omitempty"` // that the client has, for a new leader
+	Used          []float64              `protobuf:"fixed64,3,rep,packed,name=used,proto3" json:"used,omitempty"`
+	Owes          []bool                 `protobuf:"varint,4,rep,packed,name=owes,proto3" json:"owes,omitempty"`                           // it has used more than its share has brought in so far
+	WaitedNanos   int64                  `protobuf:"varint,5,opt,name=waited_nanos,json=waitedNanos,proto3" json:"waited_nanos,omitempty"` // of all calls together
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RateReport_Use) Reset() {
+	*x = RateReport_Use{}
+	mi := &file_meta_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateReport_Use) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateReport_Use) ProtoMessage() {}
+
+func (x *RateReport_Use) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateReport_Use.ProtoReflect.Descriptor instead.
+func (*RateReport_Use) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{27, 0}
+}
+
+func (x *RateReport_Use) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *RateReport_Use) GetShare() []float64 {
+	if x != nil {
+		return x.Share
+	}
+	return nil
+}
+
+func (x *RateReport_Use) GetUsed() []float64 {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+func (x *RateReport_Use) GetOwes() []bool {
+	if x != nil {
+		return x.Owes
+	}
+	return nil
+}
+
+func (x *RateReport_Use) GetWaitedNanos() int64 {
+	if x != nil {
+		return x.WaitedNanos
+	}
+	return 0
 }
 
 type Activity_Row struct {
@@ -9063,7 +9294,7 @@ type Activity_Row struct {
 
 func (x *Activity_Row) Reset() {
 	*x = Activity_Row{}
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9075,7 +9306,7 @@ func (x *Activity_Row) String() string {
 func (*Activity_Row) ProtoMessage() {}
 
 func (x *Activity_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9088,7 +9319,7 @@ func (x *Activity_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity_Row.ProtoReflect.Descriptor instead.
 func (*Activity_Row) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29, 0}
+	return file_meta_proto_rawDescGZIP(), []int{31, 0}
 }
 
 func (x *Activity_Row) GetPlace() *Place {
@@ -9134,13 +9365,14 @@ type Activity_Operation struct {
 	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
 	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
 	AccessKey     string                 `protobuf:"bytes,13,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
+	LimitedNanos  int64                  `protobuf:"varint,14,opt,name=limited_nanos,json=limitedNanos,proto3" json:"limited_nanos,omitempty"` // of nanos: waits for rate limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Activity_Operation) Reset() {
 	*x = Activity_Operation{}
-	mi := &file_meta_proto_msgTypes[120]
+	mi := &file_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9152,7 +9384,7 @@ func (x *Activity_Operation) String() string {
 func (*Activity_Operation) ProtoMessage() {}
 
 func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[120]
+	mi := &file_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9165,7 +9397,7 @@ func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity_Operation.ProtoReflect.Descriptor instead.
 func (*Activity_Operation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29, 1}
+	return file_meta_proto_rawDescGZIP(), []int{31, 1}
 }
 
 func (x *Activity_Operation) GetName() string {
@@ -9259,6 +9491,13 @@ func (x *Activity_Operation) GetAccessKey() string {
 	return ""
 }
 
+func (x *Activity_Operation) GetLimitedNanos() int64 {
+	if x != nil {
+		return x.LimitedNanos
+	}
+	return 0
+}
+
 type Closed_File struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -9269,7 +9508,7 @@ type Closed_File struct {
 
 func (x *Closed_File) Reset() {
 	*x = Closed_File{}
-	mi := &file_meta_proto_msgTypes[121]
+	mi := &file_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9281,7 +9520,7 @@ func (x *Closed_File) String() string {
 func (*Closed_File) ProtoMessage() {}
 
 func (x *Closed_File) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[121]
+	mi := &file_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9294,7 +9533,7 @@ func (x *Closed_File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed_File.ProtoReflect.Descriptor instead.
 func (*Closed_File) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50, 0}
+	return file_meta_proto_rawDescGZIP(), []int{52, 0}
 }
 
 func (x *Closed_File) GetIno() uint64 {
@@ -9321,7 +9560,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9333,7 +9572,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[122]
+	mi := &file_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9346,7 +9585,7 @@ func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
 func (*MissedNames_Name) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64, 0}
+	return file_meta_proto_rawDescGZIP(), []int{66, 0}
 }
 
 func (x *MissedNames_Name) GetName() []byte {
@@ -9373,7 +9612,7 @@ type ReadDirReply_Gate struct {
 
 func (x *ReadDirReply_Gate) Reset() {
 	*x = ReadDirReply_Gate{}
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9385,7 +9624,7 @@ func (x *ReadDirReply_Gate) String() string {
 func (*ReadDirReply_Gate) ProtoMessage() {}
 
 func (x *ReadDirReply_Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[123]
+	mi := &file_meta_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9398,7 +9637,7 @@ func (x *ReadDirReply_Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply_Gate.ProtoReflect.Descriptor instead.
 func (*ReadDirReply_Gate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73, 0}
+	return file_meta_proto_rawDescGZIP(), []int{75, 0}
 }
 
 func (x *ReadDirReply_Gate) GetAttr() *Attr {
@@ -9425,7 +9664,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[125]
+	mi := &file_meta_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9437,7 +9676,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[125]
+	mi := &file_meta_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9450,7 +9689,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111, 0}
+	return file_meta_proto_rawDescGZIP(), []int{113, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -9478,7 +9717,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[126]
+	mi := &file_meta_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9490,7 +9729,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[126]
+	mi := &file_meta_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9503,7 +9742,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111, 1}
+	return file_meta_proto_rawDescGZIP(), []int{113, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -9538,7 +9777,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[127]
+	mi := &file_meta_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9550,7 +9789,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[127]
+	mi := &file_meta_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9563,7 +9802,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111, 2}
+	return file_meta_proto_rawDescGZIP(), []int{113, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -9741,7 +9980,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x06 \x01(\bR\x04node\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\x9b\x03\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\xca\x03\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9759,7 +9998,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
 	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
-	"\astriped\x18\x0e \x03(\x04R\astriped\"\xa6\x05\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\x12-\n" +
+	"\x05rates\x18\x1e \x01(\v2\x17.dfs.meta.v1.RateReportR\x05rates\"\xd6\x05\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -9788,7 +10028,24 @@ const file_meta_proto_rawDesc = "" +
 	"\x06starts\x18\x14 \x01(\tR\x06starts\x12\x14\n" +
 	"\x05tight\x18\x15 \x01(\bR\x05tight\x12\x1c\n" +
 	"\texhausted\x18\x16 \x01(\bR\texhausted\x12!\n" +
-	"\ftakes_closed\x18\x17 \x01(\bR\vtakesClosedJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xbb\x01\n" +
+	"\ftakes_closed\x18\x17 \x01(\bR\vtakesClosed\x12.\n" +
+	"\x06shares\x18\x1e \x03(\v2\x16.dfs.meta.v1.RateShareR\x06sharesJ\x04\b\x12\x10\x13J\x04\b\x13\x10\x14\"\xeb\x01\n" +
+	"\n" +
+	"RateReport\x12\x18\n" +
+	"\agateway\x18\x01 \x01(\bR\agateway\x12\x14\n" +
+	"\x05nanos\x18\x02 \x01(\x03R\x05nanos\x12/\n" +
+	"\x04uses\x18\x03 \x03(\v2\x1b.dfs.meta.v1.RateReport.UseR\x04uses\x1a|\n" +
+	"\x03Use\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\x06R\x05limit\x12\x14\n" +
+	"\x05share\x18\x02 \x03(\x01R\x05share\x12\x12\n" +
+	"\x04used\x18\x03 \x03(\x01R\x04used\x12\x12\n" +
+	"\x04owes\x18\x04 \x03(\bR\x04owes\x12!\n" +
+	"\fwaited_nanos\x18\x05 \x01(\x03R\vwaitedNanos\"_\n" +
+	"\tRateShare\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\x06R\x05limit\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\bR\x03key\x12\x14\n" +
+	"\x05share\x18\x03 \x03(\x01R\x05share\x12\x14\n" +
+	"\x05whole\x18\x04 \x03(\x01R\x05whole\"\xe0\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -9798,11 +10055,12 @@ const file_meta_proto_rawDesc = "" +
 	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
 	"\arecalls\x18\x05 \x01(\x04R\arecalls\x12\x18\n" +
 	"\afetched\x18\x06 \x01(\x04R\afetched\x12\x1b\n" +
-	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\"E\n" +
+	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\x12#\n" +
+	"\rlimited_nanos\x18\b \x01(\x04R\flimitedNanos\"E\n" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\fR\x04name\"\xcb\x05\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"\xf0\x05\n" +
 	"\bActivity\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x04rows\x18\x02 \x03(\v2\x19.dfs.meta.v1.Activity.RowR\x04rows\x12?\n" +
@@ -9816,7 +10074,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04work\x18\x03 \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x1d\n" +
 	"\n" +
 	"access_key\x18\x04 \x01(\tR\taccessKeyB\x06\n" +
-	"\x04_uid\x1a\x82\x03\n" +
+	"\x04_uid\x1a\xa7\x03\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x05place\x18\x02 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
@@ -9835,7 +10093,8 @@ const file_meta_proto_rawDesc = "" +
 	"\n" +
 	"disk_nanos\x18\f \x01(\x03R\tdiskNanos\x12\x1d\n" +
 	"\n" +
-	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
+	"access_key\x18\r \x01(\tR\taccessKey\x12#\n" +
+	"\rlimited_nanos\x18\x0e \x01(\x03R\flimitedNanosB\x06\n" +
 	"\x04_uid\"\x15\n" +
 	"\x13ReportActivityReply\"\xf1\x01\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
@@ -10442,7 +10701,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
@@ -10474,107 +10733,110 @@ var file_meta_proto_goTypes = []any{
 	(*MayUseReply)(nil),            // 27: dfs.meta.v1.MayUseReply
 	(*HeartbeatRequest)(nil),       // 28: dfs.meta.v1.HeartbeatRequest
 	(*HeartbeatReply)(nil),         // 29: dfs.meta.v1.HeartbeatReply
-	(*Work)(nil),                   // 30: dfs.meta.v1.Work
-	(*Place)(nil),                  // 31: dfs.meta.v1.Place
-	(*Activity)(nil),               // 32: dfs.meta.v1.Activity
-	(*ReportActivityReply)(nil),    // 33: dfs.meta.v1.ReportActivityReply
-	(*CloseSessionRequest)(nil),    // 34: dfs.meta.v1.CloseSessionRequest
-	(*Reclaim)(nil),                // 35: dfs.meta.v1.Reclaim
-	(*LockMove)(nil),               // 36: dfs.meta.v1.LockMove
-	(*CloseSessionReply)(nil),      // 37: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),          // 38: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),            // 39: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),               // 40: dfs.meta.v1.Mutation
-	(*Premise)(nil),                // 41: dfs.meta.v1.Premise
-	(*MutationReply)(nil),          // 42: dfs.meta.v1.MutationReply
-	(*Create)(nil),                 // 43: dfs.meta.v1.Create
-	(*Link)(nil),                   // 44: dfs.meta.v1.Link
-	(*Unlink)(nil),                 // 45: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                  // 46: dfs.meta.v1.Rmdir
-	(*Rename)(nil),                 // 47: dfs.meta.v1.Rename
-	(*SetAttr)(nil),                // 48: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),               // 49: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),            // 50: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),                 // 51: dfs.meta.v1.Commit
-	(*FileCommit)(nil),             // 52: dfs.meta.v1.FileCommit
-	(*Closed)(nil),                 // 53: dfs.meta.v1.Closed
-	(*ChunkCommit)(nil),            // 54: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                   // 55: dfs.meta.v1.Lock
-	(*SetLock)(nil),                // 56: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),               // 57: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),              // 58: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),              // 59: dfs.meta.v1.CopyRange
-	(*Access)(nil),                 // 60: dfs.meta.v1.Access
-	(*SetPolicy)(nil),              // 61: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),               // 62: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),          // 63: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),            // 64: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),         // 65: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),           // 66: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),            // 67: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),            // 68: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),              // 69: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),         // 70: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),           // 71: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),            // 72: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),              // 73: dfs.meta.v1.NearReply
-	(*NearFile)(nil),               // 74: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),         // 75: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),           // 76: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),               // 77: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),        // 78: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),          // 79: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),        // 80: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),          // 81: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),       // 82: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),         // 83: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),             // 84: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),               // 85: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),        // 86: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),          // 87: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),     // 88: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),       // 89: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),         // 90: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),           // 91: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),          // 92: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),            // 93: dfs.meta.v1.StatFSReply
-	(*Server)(nil),                 // 94: dfs.meta.v1.Server
-	(*ClusterMap)(nil),             // 95: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),                 // 96: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),           // 97: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),             // 98: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),            // 99: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),              // 100: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),      // 101: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),        // 102: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),        // 103: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),    // 104: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),      // 105: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),    // 106: dfs.meta.v1.ReportChunksRequest
-	(*GroupDigest)(nil),            // 107: dfs.meta.v1.GroupDigest
-	(*ReportChunksReply)(nil),      // 108: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 109: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 110: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 111: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 112: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 113: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 114: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 115: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 116: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 117: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 118: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 119: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 120: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 121: dfs.meta.v1.ConfirmReply
-	(*Activity_Row)(nil),           // 122: dfs.meta.v1.Activity.Row
-	(*Activity_Operation)(nil),     // 123: dfs.meta.v1.Activity.Operation
-	(*Closed_File)(nil),            // 124: dfs.meta.v1.Closed.File
-	(*MissedNames_Name)(nil),       // 125: dfs.meta.v1.MissedNames.Name
-	(*ReadDirReply_Gate)(nil),      // 126: dfs.meta.v1.ReadDirReply.Gate
-	nil,                            // 127: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 128: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 129: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 130: dfs.meta.v1.RepairsReply.Reclaim
+	(*RateReport)(nil),             // 30: dfs.meta.v1.RateReport
+	(*RateShare)(nil),              // 31: dfs.meta.v1.RateShare
+	(*Work)(nil),                   // 32: dfs.meta.v1.Work
+	(*Place)(nil),                  // 33: dfs.meta.v1.Place
+	(*Activity)(nil),               // 34: dfs.meta.v1.Activity
+	(*ReportActivityReply)(nil),    // 35: dfs.meta.v1.ReportActivityReply
+	(*CloseSessionRequest)(nil),    // 36: dfs.meta.v1.CloseSessionRequest
+	(*Reclaim)(nil),                // 37: dfs.meta.v1.Reclaim
+	(*LockMove)(nil),               // 38: dfs.meta.v1.LockMove
+	(*CloseSessionReply)(nil),      // 39: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),          // 40: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),            // 41: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),               // 42: dfs.meta.v1.Mutation
+	(*Premise)(nil),                // 43: dfs.meta.v1.Premise
+	(*MutationReply)(nil),          // 44: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 45: dfs.meta.v1.Create
+	(*Link)(nil),                   // 46: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 47: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 48: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 49: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 50: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 51: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 52: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 53: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 54: dfs.meta.v1.FileCommit
+	(*Closed)(nil),                 // 55: dfs.meta.v1.Closed
+	(*ChunkCommit)(nil),            // 56: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 57: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 58: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 59: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 60: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 61: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 62: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 63: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 64: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 65: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 66: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 67: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 68: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 69: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 70: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 71: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 72: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 73: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 74: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 75: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 76: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 77: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 78: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 79: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 80: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 81: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 82: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 83: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 84: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 85: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 86: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 87: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 88: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 89: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 90: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 91: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 92: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 93: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 94: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 95: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 96: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 97: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 98: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 99: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 100: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 101: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 102: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 103: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 104: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 105: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 106: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 107: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 108: dfs.meta.v1.ReportChunksRequest
+	(*GroupDigest)(nil),            // 109: dfs.meta.v1.GroupDigest
+	(*ReportChunksReply)(nil),      // 110: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 111: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 112: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 113: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 114: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 115: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 116: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 117: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 118: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 119: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 120: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 121: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 122: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 123: dfs.meta.v1.ConfirmReply
+	(*RateReport_Use)(nil),         // 124: dfs.meta.v1.RateReport.Use
+	(*Activity_Row)(nil),           // 125: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 126: dfs.meta.v1.Activity.Operation
+	(*Closed_File)(nil),            // 127: dfs.meta.v1.Closed.File
+	(*MissedNames_Name)(nil),       // 128: dfs.meta.v1.MissedNames.Name
+	(*ReadDirReply_Gate)(nil),      // 129: dfs.meta.v1.ReadDirReply.Gate
+	nil,                            // 130: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 131: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 132: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 133: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -10592,186 +10854,189 @@ var file_meta_proto_depIdxs = []int32{
 	23,  // 12: dfs.meta.v1.AcquireRequest.stripes:type_name -> dfs.meta.v1.Stripes
 	8,   // 13: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
 	8,   // 14: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	30,  // 15: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
-	9,   // 16: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 17: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	122, // 18: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
-	123, // 19: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
-	36,  // 20: dfs.meta.v1.CloseSessionRequest.locks:type_name -> dfs.meta.v1.LockMove
-	35,  // 21: dfs.meta.v1.CloseSessionRequest.reclaim:type_name -> dfs.meta.v1.Reclaim
-	9,   // 22: dfs.meta.v1.CloseSessionReply.leases:type_name -> dfs.meta.v1.Lease
-	57,  // 23: dfs.meta.v1.CloseSessionReply.locks:type_name -> dfs.meta.v1.PutLocks
-	40,  // 24: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	42,  // 25: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	9,   // 26: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 27: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 28: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	43,  // 29: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	44,  // 30: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	45,  // 31: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	46,  // 32: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	47,  // 33: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	48,  // 34: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	49,  // 35: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	50,  // 36: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	51,  // 37: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	61,  // 38: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	62,  // 39: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	56,  // 40: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	57,  // 41: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	58,  // 42: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	59,  // 43: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	60,  // 44: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	53,  // 45: dfs.meta.v1.Mutation.closed:type_name -> dfs.meta.v1.Closed
-	41,  // 46: dfs.meta.v1.Mutation.premises:type_name -> dfs.meta.v1.Premise
-	4,   // 47: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 48: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 49: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	3,   // 50: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	3,   // 51: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	52,  // 52: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	54,  // 53: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	6,   // 54: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 55: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	3,   // 56: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	6,   // 57: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	124, // 58: dfs.meta.v1.Closed.files:type_name -> dfs.meta.v1.Closed.File
-	55,  // 59: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	55,  // 60: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	3,   // 61: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	5,   // 62: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 63: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 64: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	6,   // 65: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 66: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
-	4,   // 67: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	67,  // 68: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	9,   // 69: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	125, // 70: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	74,  // 71: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	5,   // 72: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 73: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 74: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 75: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 76: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 77: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 78: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	74,  // 79: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	9,   // 80: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 81: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 82: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 83: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	77,  // 84: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	4,   // 85: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	76,  // 86: dfs.meta.v1.ReadDirReply.ahead:type_name -> dfs.meta.v1.ReadDirReply
-	126, // 87: dfs.meta.v1.ReadDirReply.gates:type_name -> dfs.meta.v1.ReadDirReply.Gate
-	9,   // 88: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 89: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 90: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 91: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 92: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 93: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	55,  // 94: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	55,  // 95: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	55,  // 96: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	94,  // 97: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	96,  // 98: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	127, // 99: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	94,  // 100: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	107, // 101: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	109, // 102: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	113, // 103: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	129, // 104: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	130, // 105: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 106: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 107: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 108: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	4,   // 109: dfs.meta.v1.ReadDirReply.Gate.attr:type_name -> dfs.meta.v1.Attr
-	109, // 110: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	128, // 111: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	128, // 112: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	109, // 113: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 114: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 115: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 116: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	38,  // 117: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 118: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 119: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 120: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	63,  // 121: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	65,  // 122: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	68,  // 123: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	70,  // 124: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	72,  // 125: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	75,  // 126: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	78,  // 127: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	80,  // 128: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	82,  // 129: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	92,  // 130: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	86,  // 131: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	88,  // 132: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	90,  // 133: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	84,  // 134: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 135: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 136: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 137: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 138: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	97,  // 139: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	99,  // 140: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	101, // 141: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	103, // 142: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	104, // 143: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	106, // 144: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	110, // 145: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	112, // 146: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 147: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	118, // 148: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	120, // 149: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	115, // 150: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	116, // 151: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 152: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 153: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	37,  // 154: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	39,  // 155: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 156: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 157: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	66,  // 158: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	64,  // 159: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	66,  // 160: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	69,  // 161: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	71,  // 162: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	73,  // 163: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	76,  // 164: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	79,  // 165: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	81,  // 166: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	83,  // 167: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	93,  // 168: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	87,  // 169: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	89,  // 170: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	91,  // 171: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	85,  // 172: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 173: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 174: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 175: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 176: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	98,  // 177: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	100, // 178: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	102, // 179: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	95,  // 180: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	105, // 181: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	108, // 182: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	111, // 183: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	114, // 184: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 185: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	119, // 186: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	121, // 187: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	117, // 188: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	117, // 189: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	152, // [152:190] is the sub-list for method output_type
-	114, // [114:152] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	32,  // 15: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
+	30,  // 16: dfs.meta.v1.HeartbeatRequest.rates:type_name -> dfs.meta.v1.RateReport
+	9,   // 17: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 18: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	31,  // 19: dfs.meta.v1.HeartbeatReply.shares:type_name -> dfs.meta.v1.RateShare
+	124, // 20: dfs.meta.v1.RateReport.uses:type_name -> dfs.meta.v1.RateReport.Use
+	125, // 21: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	126, // 22: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	38,  // 23: dfs.meta.v1.CloseSessionRequest.locks:type_name -> dfs.meta.v1.LockMove
+	37,  // 24: dfs.meta.v1.CloseSessionRequest.reclaim:type_name -> dfs.meta.v1.Reclaim
+	9,   // 25: dfs.meta.v1.CloseSessionReply.leases:type_name -> dfs.meta.v1.Lease
+	59,  // 26: dfs.meta.v1.CloseSessionReply.locks:type_name -> dfs.meta.v1.PutLocks
+	42,  // 27: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	44,  // 28: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	9,   // 29: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 30: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 31: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	45,  // 32: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	46,  // 33: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	47,  // 34: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	48,  // 35: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	49,  // 36: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	50,  // 37: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	51,  // 38: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	52,  // 39: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	53,  // 40: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	63,  // 41: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	64,  // 42: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	58,  // 43: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	59,  // 44: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	60,  // 45: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	61,  // 46: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	62,  // 47: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	55,  // 48: dfs.meta.v1.Mutation.closed:type_name -> dfs.meta.v1.Closed
+	43,  // 49: dfs.meta.v1.Mutation.premises:type_name -> dfs.meta.v1.Premise
+	4,   // 50: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 51: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 52: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 53: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 54: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	54,  // 55: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	56,  // 56: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 57: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 58: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 59: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 60: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	127, // 61: dfs.meta.v1.Closed.files:type_name -> dfs.meta.v1.Closed.File
+	57,  // 62: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	57,  // 63: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 64: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 65: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 66: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 67: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 68: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 69: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 70: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	69,  // 71: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 72: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	128, // 73: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	76,  // 74: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 75: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 76: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 77: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 78: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 79: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 80: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 81: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	76,  // 82: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 83: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 84: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 85: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 86: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	79,  // 87: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 88: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	78,  // 89: dfs.meta.v1.ReadDirReply.ahead:type_name -> dfs.meta.v1.ReadDirReply
+	129, // 90: dfs.meta.v1.ReadDirReply.gates:type_name -> dfs.meta.v1.ReadDirReply.Gate
+	9,   // 91: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 92: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 93: dfs.meta.v1.DirEntry.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 94: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 95: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 96: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	57,  // 97: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	57,  // 98: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	57,  // 99: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	96,  // 100: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	98,  // 101: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	130, // 102: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	96,  // 103: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	109, // 104: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	111, // 105: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	115, // 106: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	132, // 107: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	133, // 108: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	33,  // 109: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	32,  // 110: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	33,  // 111: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	4,   // 112: dfs.meta.v1.ReadDirReply.Gate.attr:type_name -> dfs.meta.v1.Attr
+	111, // 113: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	131, // 114: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	131, // 115: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	111, // 116: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 117: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 118: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	36,  // 119: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	40,  // 120: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 121: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 122: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 123: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	65,  // 124: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	67,  // 125: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	70,  // 126: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	72,  // 127: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	74,  // 128: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	77,  // 129: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	80,  // 130: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	82,  // 131: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	84,  // 132: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	94,  // 133: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	88,  // 134: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	90,  // 135: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	92,  // 136: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	86,  // 137: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 138: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 139: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 140: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	34,  // 141: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	99,  // 142: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	101, // 143: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	103, // 144: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	105, // 145: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	106, // 146: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	108, // 147: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	112, // 148: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	114, // 149: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 150: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	120, // 151: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	122, // 152: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	117, // 153: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	118, // 154: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 155: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 156: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	39,  // 157: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	41,  // 158: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 159: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 160: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	68,  // 161: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	66,  // 162: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	68,  // 163: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	71,  // 164: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	73,  // 165: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	75,  // 166: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	78,  // 167: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	81,  // 168: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	83,  // 169: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	85,  // 170: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	95,  // 171: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	89,  // 172: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	91,  // 173: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	93,  // 174: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	87,  // 175: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 176: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 177: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 178: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	35,  // 179: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	100, // 180: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	102, // 181: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	104, // 182: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	97,  // 183: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	107, // 184: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	110, // 185: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	113, // 186: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	116, // 187: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 188: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	121, // 189: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	123, // 190: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	119, // 191: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	119, // 192: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	155, // [155:193] is the sub-list for method output_type
+	117, // [117:155] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -10779,7 +11044,7 @@ func file_meta_proto_init() {
 	if File_meta_proto != nil {
 		return
 	}
-	file_meta_proto_msgTypes[37].OneofWrappers = []any{
+	file_meta_proto_msgTypes[39].OneofWrappers = []any{
 		(*Mutation_Create)(nil),
 		(*Mutation_Link)(nil),
 		(*Mutation_Unlink)(nil),
@@ -10798,18 +11063,18 @@ func file_meta_proto_init() {
 		(*Mutation_Access)(nil),
 		(*Mutation_Closed)(nil),
 	}
-	file_meta_proto_msgTypes[45].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[94].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[47].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[96].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[119].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[120].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[98].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[122].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[123].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   128,
+			NumMessages:   131,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -39,8 +39,9 @@ type Volume struct {
 	Ready          bool                   `protobuf:"varint,11,opt,name=ready,proto3" json:"ready,omitempty"`    // false: a clone is running
 	Trouble        string                 `protobuf:"bytes,12,opt,name=trouble,proto3" json:"trouble,omitempty"` // empty: healthy
 	Admissions     []*Admission           `protobuf:"bytes,13,rep,name=admissions,proto3" json:"admissions,omitempty"`
-	View           bool                   `protobuf:"varint,14,opt,name=view,proto3" json:"view,omitempty"` // it shows source_snapshot, read-only
-	Made           int64                  `protobuf:"varint,15,opt,name=made,proto3" json:"made,omitempty"` // Unix seconds
+	View           bool                   `protobuf:"varint,14,opt,name=view,proto3" json:"view,omitempty"`                                  // it shows source_snapshot, read-only
+	Made           int64                  `protobuf:"varint,15,opt,name=made,proto3" json:"made,omitempty"`                                  // Unix seconds
+	RateLimited    bool                   `protobuf:"varint,16,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"` // from CreateVolume: the leader has seen rates in the request. An older one ignores them
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -180,6 +181,13 @@ func (x *Volume) GetMade() int64 {
 	return 0
 }
 
+func (x *Volume) GetRateLimited() bool {
+	if x != nil {
+		return x.RateLimited
+	}
+	return false
+}
+
 type CreateVolumeRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -192,6 +200,9 @@ type CreateVolumeRequest struct {
 	SourceVolume   string                 `protobuf:"bytes,8,opt,name=source_volume,json=sourceVolume,proto3" json:"source_volume,omitempty"`       // id
 	SourceSnapshot string                 `protobuf:"bytes,9,opt,name=source_snapshot,json=sourceSnapshot,proto3" json:"source_snapshot,omitempty"` // id
 	View           bool                   `protobuf:"varint,10,opt,name=view,proto3" json:"view,omitempty"`                                         // with source_snapshot: show it read-only, and clone nothing
+	ReadRate       uint64                 `protobuf:"varint,11,opt,name=read_rate,json=readRate,proto3" json:"read_rate,omitempty"`                 // bytes a second; 0: no limit
+	WriteRate      uint64                 `protobuf:"varint,12,opt,name=write_rate,json=writeRate,proto3" json:"write_rate,omitempty"`
+	OperationsRate uint64                 `protobuf:"varint,13,opt,name=operations_rate,json=operationsRate,proto3" json:"operations_rate,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -294,6 +305,27 @@ func (x *CreateVolumeRequest) GetView() bool {
 		return x.View
 	}
 	return false
+}
+
+func (x *CreateVolumeRequest) GetReadRate() uint64 {
+	if x != nil {
+		return x.ReadRate
+	}
+	return 0
+}
+
+func (x *CreateVolumeRequest) GetWriteRate() uint64 {
+	if x != nil {
+		return x.WriteRate
+	}
+	return 0
+}
+
+func (x *CreateVolumeRequest) GetOperationsRate() uint64 {
+	if x != nil {
+		return x.OperationsRate
+	}
+	return 0
 }
 
 type DeleteVolumeRequest struct {
@@ -1812,7 +1844,7 @@ var File_volume_proto protoreflect.FileDescriptor
 
 const file_volume_proto_rawDesc = "" +
 	"\n" +
-	"\fvolume.proto\x12\rdfs.volume.v1\"\xa0\x03\n" +
+	"\fvolume.proto\x12\rdfs.volume.v1\"\xc3\x03\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1833,7 +1865,8 @@ const file_volume_proto_rawDesc = "" +
 	"admissions\x18\r \x03(\v2\x18.dfs.volume.v1.AdmissionR\n" +
 	"admissions\x12\x12\n" +
 	"\x04view\x18\x0e \x01(\bR\x04view\x12\x12\n" +
-	"\x04made\x18\x0f \x01(\x03R\x04made\"\x97\x02\n" +
+	"\x04made\x18\x0f \x01(\x03R\x04made\x12!\n" +
+	"\frate_limited\x18\x10 \x01(\bR\vrateLimited\"\xfc\x02\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +
@@ -1845,7 +1878,11 @@ const file_volume_proto_rawDesc = "" +
 	"\rsource_volume\x18\b \x01(\tR\fsourceVolume\x12'\n" +
 	"\x0fsource_snapshot\x18\t \x01(\tR\x0esourceSnapshot\x12\x12\n" +
 	"\x04view\x18\n" +
-	" \x01(\bR\x04view\"9\n" +
+	" \x01(\bR\x04view\x12\x1b\n" +
+	"\tread_rate\x18\v \x01(\x04R\breadRate\x12\x1d\n" +
+	"\n" +
+	"write_rate\x18\f \x01(\x04R\twriteRate\x12'\n" +
+	"\x0foperations_rate\x18\r \x01(\x04R\x0eoperationsRate\"9\n" +
 	"\x13DeleteVolumeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x13\n" +

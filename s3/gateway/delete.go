@@ -18,6 +18,7 @@ import (
 
 	"dfs"
 	"dfs/client/objects"
+	"dfs/internal/protocol/allowance"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -88,6 +89,7 @@ func (r *request) deleteObjects() error {
 	if bytes.Count(text, []byte("<")) > 16*object.PageMax || xml.Unmarshal(text, &in) != nil || len(in.Object) > object.PageMax { // the count bounds the memory
 		return apiError(s3err.ErrMalformedXML)
 	}
+	r.account().Charge(allowance.Operations, max(len(in.Object)-1, 0)) // each key is an operation, and the request was one
 	var out s3response.DeleteResult
 	var ids []types.ObjectIdentifier
 	var list []objects.Removal

@@ -137,7 +137,7 @@ func (*calls) GetObject(ctx context.Context, in *s3.GetObjectInput) (out *s3.Get
 		}
 		body, err := r.store.Open(r.ctx, o, off, *head.ContentLength)
 		if err == nil {
-			out, head.Body = head, r.answerWith(body, func() { r.op.Read = int(body.Taken()); _ = body.Close() })
+			out, head.Body = head, r.answerWith(limitedObject{r, body}, func() { r.op.Read = int(body.Taken()); _ = body.Close() })
 		}
 		return err
 	})

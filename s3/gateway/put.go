@@ -12,6 +12,7 @@ import (
 	"github.com/versity/versitygw/s3response"
 
 	"dfs/client/objects"
+	"dfs/internal/protocol/allowance"
 	"dfs/object"
 	"dfs/object/policy"
 )
@@ -28,7 +29,8 @@ type upload struct {
 
 func (u *upload) Read(p []byte) (int, error) {
 	u.r.conn.allowed = framingBytes + 2*int64(len(p))
-	n, err := u.from.Read(p)
+	n, err := u.from.Read(p[:u.r.piece(allowance.Write, len(p))])
+	err = cmp.Or(u.r.pace(allowance.Write, n), err)
 	u.left, u.r.op.Written = u.left-int64(n), u.r.op.Written+n
 	switch {
 	case err == nil, errors.As(err, new(s3err.S3Error)):

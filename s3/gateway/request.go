@@ -22,6 +22,7 @@ import (
 	"github.com/versity/versitygw/s3err"
 
 	"dfs/internal/activity"
+	"dfs/internal/protocol/allowance"
 	"dfs/object"
 	"dfs/object/policy"
 	"dfs/proto/metapb"
@@ -52,10 +53,11 @@ type request struct {
 	bucket          *bucket            // nil: the operation needs none
 
 	op       activity.Operation
-	code     string // of the error
-	document []byte // takes the place of the library's answer
-	held     int64  // of Gateway.documents
-	users    int    // the handler, and the body of the answer
+	code     string             // of the error
+	document []byte             // takes the place of the library's answer
+	held     int64              // of Gateway.documents
+	counted  *allowance.Account // has the request among those under way; nil: none has
+	users    int                // the handler, and the body of the answer
 }
 
 // requestKey is the key and the value by which the backend finds its request. The server closes a value that has a method Close.
@@ -106,7 +108,7 @@ func (r *request) perform() (_ *controllers.Response, err error) {
 	if r.active.Add(1) > requestsMax {
 		return nil, apiError(s3err.ErrSlowDown)
 	}
-	for _, step := range [...]func() error{r.readTarget, r.refuseObjectAtBrowser, r.allowOrigin, r.readSmallDocument, r.identify, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.refuseUnknownLock, r.readLock, r.readLargeDocument, r.checkSums} {
+	for _, step := range [...]func() error{r.readTarget, r.refuseObjectAtBrowser, r.allowOrigin, r.readSmallDocument, r.identify, r.awaitTurn, r.trimPrefix, r.authorize, r.refuseUnbuilt, r.refuseUnknownLock, r.readLock, r.readLargeDocument, r.checkSums} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -268,6 +270,9 @@ func (r *request) leave() {
 	}
 	if r.active.Add(-1); r.held > 0 {
 		r.documents.Release(r.held)
+	}
+	if r.counted != nil {
+		r.counted.CountRequests(-1)
 	}
 	r.op.Took = time.Since(r.op.Began)
 	if r.bucket != nil {

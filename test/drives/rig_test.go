@@ -29,6 +29,7 @@ var (
 // shape is the hardware of a cluster, and its storage policy.
 type shape struct {
 	model          Model
+	masters        int // 0: one
 	servers, disks int
 	policy         string
 	fast           int // of the servers have disks that take almost no time
@@ -47,7 +48,7 @@ type rig struct {
 func (s shape) run(t *testing.T, fn func(r *rig)) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &rig{shape: s, t: t}
-		r.Cluster = cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: s.servers, Disks: s.disks, Mem: true, RepairAfter: 10 * time.Second, Drives: func() disk.FS {
+		r.Cluster = cluster.Start(t, cluster.Options{Masters: max(s.masters, 1), ChunkServers: s.servers, Disks: s.disks, Mem: true, RepairAfter: 10 * time.Second, Drives: func() disk.FS {
 			model := s.model
 			if len(r.machines) < s.fast {
 				model = Model{Rate: 4000 * mib}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var table = flag.Bool("table", false, "print the table of scripts/bench disks")
+var table = flag.Bool("table", false, "print the figures of scripts/bench disks and rates")
 
 func TestTable(t *testing.T) {
 	if !*table { // one small row, so that the benchmark keeps working

@@ -48,7 +48,7 @@ var table = []row{
 	{"meta/clients/*", master},
 	{"meta/jobs/claims", machine + ". internal/base/subtree meta/history/delta proto/* internal/transfer/staging"},
 	{"meta/leader", master + "meta/clients/lease meta/data/repair meta/jobs/claims"},
-	{"meta/certs meta/data/* meta/jobs/*", leading},
+	{"meta/certs meta/data/* meta/jobs/* meta/rates", leading},
 	{"meta/integrity/*", master + "meta/certs meta/data/repair internal/daemon/health"},
 	{"meta/s3/*", leading + "meta/certs meta/tree/quota"},
 	{"meta/history/*", leading + "meta/certs meta/s3/listing meta/tree/quota meta/tree/subvolume"},
@@ -64,7 +64,7 @@ var table = []row{
 
 	// The client. Its parts have rows of their own, since their order is what lets a reader check the lease protocol alone.
 	{"client/internal/budget client/internal/clockskew client/internal/loss", basics + "client/journal"},
-	{"client/internal/lifecycle", basics + "client/journal internal/activity internal/clock"},
+	{"client/internal/lifecycle", basics + "client/journal internal/activity internal/clock internal/protocol/allowance"},
 	{"client/internal/data", inner + "client/append client/internal/budget"},
 	{"client/internal/predict client/internal/lease", inner + "client/internal/data"},
 	{"client/internal/session", inner + "client/internal/clockskew internal/daemon/probe"},
@@ -80,7 +80,7 @@ var table = []row{
 	{"client/objects", wire + "client client/append client/fetch client/internal/session internal/activity"},
 	{"client", inner + "client/* internal/cli/input internal/clock internal/daemon/enroll internal/disk internal/mount/yield internal/openfile"},
 	{"fuse/internal/*", basics + "rpc internal/host/mountinfo internal/protocol/access internal/receipt"},
-	{"fuse", basics + "object client client/diskcache client/journal fuse/* internal/activity internal/cli/input internal/host/mountinfo internal/mount/yield internal/protocol/access internal/receipt"},
+	{"fuse", basics + "object client client/diskcache client/journal fuse/* internal/activity internal/cli/input internal/host/mountinfo internal/mount/yield internal/protocol/access internal/protocol/allowance internal/receipt"},
 
 	// What several programs share.
 	{"internal/activity", ". proto/metapb"},
@@ -108,10 +108,10 @@ var importers = map[string]string{
 	"go.etcd.io/raft":                        "meta/raft/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
 	"github.com/hanwen/go-fuse":              "fuse fuse/internal/device",
-	"google.golang.org/grpc":                 "meta/certs meta/clients/* meta/data/* meta/history meta/integrity/* meta/jobs/* meta/leader meta/mirrors meta/raft/group meta/s3/objects meta/server meta/tree/* mirror/* csi/* rpc chunk/server client client/append client/internal/* cmd/* proto/* internal/cli/adminclient internal/daemon/probe internal/protocol/throttle internal/transfer/backupintent",
+	"google.golang.org/grpc":                 "meta/certs meta/clients/* meta/data/* meta/history meta/integrity/* meta/jobs/* meta/leader meta/mirrors meta/rates meta/raft/group meta/s3/objects meta/server meta/tree/* mirror/* csi/* rpc chunk/server client client/append client/internal/* cmd/* proto/* internal/cli/adminclient internal/daemon/probe internal/protocol/throttle internal/transfer/backupintent",
 	"github.com/prometheus":                  "meta/mirrors s3/gateway internal/daemon/adminhttp internal/mount/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "mirror/cmd/* csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",
-	"google.golang.org/protobuf":             "meta/certs meta/data/* meta/history/* meta/integrity/* meta/jobs/* meta/leader meta/mirrors meta/raft/* meta/s3/objects meta/server meta/tree/* mirror/* csi/* s3/gateway rpc chunk/server client client/objects client/internal/* cmd/* proto/*",
+	"google.golang.org/protobuf":             "meta/certs meta/data/* meta/history/* meta/integrity/* meta/jobs/* meta/leader meta/mirrors meta/rates meta/raft/* meta/s3/objects meta/server meta/tree/* mirror/* csi/* s3/gateway rpc chunk/server client client/objects client/internal/* cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs/internal/command",
 	"golang.org/x/sync":                      "meta/data/* meta/integrity/* meta/jobs/* meta/mirrors meta/s3/objects meta/server meta/tree/* mirror/* s3/gateway rpc chunk chunk/server client/* cmd/*",

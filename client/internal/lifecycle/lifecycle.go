@@ -9,6 +9,7 @@ import (
 	"dfs/client/journal"
 	"dfs/internal/activity"
 	"dfs/internal/clock"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/wait"
 )
 
@@ -23,6 +24,7 @@ type Life struct {
 	Now       func() time.Time // the wall clock
 	OpTimeout time.Duration
 	Activity  activity.Recorder
+	Rates     allowance.Meter
 	Journal   atomic.Pointer[journal.Journal] // nil: none, or none yet: a mount brings its own
 	Journaled atomic.Bool                     // the journal is this client's, and no longer that of the last process
 }

@@ -19,6 +19,8 @@ import (
 	"dfs/client/journal"
 	"dfs/internal/activity"
 	"dfs/internal/mount/yield"
+	"dfs/internal/protocol/allowance"
+	"dfs/internal/protocol/throttle"
 	"dfs/internal/receipt"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -153,6 +155,9 @@ func (q *Queue) AwaitRoom(ctx context.Context) error {
 // +checklocks:q.leases.mu
 func (q *Queue) Add(c *Change) {
 	c.cached = q.leases.CountQueued(c.Inos, c.commit)
+	if throttle.MayWait(c.Mutation) { // as in session.Link.Mutate
+		q.life.Rates.Own().Charge(allowance.Operations, 1)
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.queue) == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"dfs/client/journal"
 	"dfs/internal/activity"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/protocol/throttle"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
@@ -73,7 +74,9 @@ func (k *Link) Mutate(ctx context.Context, s *Session, m *metapb.Mutation) (*met
 		return nil, err
 	}
 	defer s.End(seq)
-	m.Seq = seq
+	if m.Seq = seq; throttle.MayWait(m) { // rate limits count neither write-back nor locks
+		k.life.Rates.Own().Charge(allowance.Operations, 1)
+	}
 	r := k.on.Receipt(ctx, m)
 	if r.Send(s.ID, seq); k.life.Journal.Load().Frozen() {
 		return nil, rpc.ErrClosed

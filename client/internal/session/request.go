@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs/internal/activity"
+	"dfs/internal/protocol/allowance"
 	"dfs/internal/protocol/throttle"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -38,6 +39,7 @@ func (k *Link) CallLeader(ctx context.Context, t *throttle.Throttle, try func(co
 		return err
 	}
 	defer k.Rest.Leave()
+	k.life.Rates.Own().Charge(allowance.Operations, 1)
 	return t.Call(ctx, k.Masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
 		if k.IsWithdrawn() { // the leader would have it wait for the next session
 			return nil, ErrWithdrawn

@@ -140,7 +140,7 @@ func TestFolderThatExistsIsMountedAndNeverRemoved(t *testing.T) {
 
 func TestRefusalsSayWhatToDo(t *testing.T) {
 	r := newRig(t)
-	for key, value := range map[string]string{"polcy": "ec=4+2", "policy": "ec=99", "files": "many", "trash": "soon", "schedule": "often", "fsGroup": "all"} {
+	for key, value := range map[string]string{"polcy": "ec=4+2", "policy": "ec=99", "files": "many", "trash": "soon", "schedule": "often", "fsGroup": "all", "writeRate": "fast", "operationsRate": "1.5"} {
 		_, err := r.CreateVolume(r.ctx(), request("wrong", 1<<20, map[string]string{key: value}))
 		r.refused(err, codes.InvalidArgument, key)
 	}

@@ -25,6 +25,7 @@ const (
 type rates struct {
 	Operations, Read, Written, Recalls float64
 	Latency                            float64 // mean seconds of an operation
+	Limited                            float64 // seconds that calls wait for rate limits
 }
 
 func ratesOf(from, to *adminpb.Work, span time.Duration) (r rates) {
@@ -35,6 +36,7 @@ func ratesOf(from, to *adminpb.Work, span time.Duration) (r rates) {
 	r = rates{
 		Operations: per(from.GetOperations(), to.GetOperations()), Recalls: per(from.GetRecalls(), to.GetRecalls()),
 		Read: per(from.GetRead(), to.GetRead()), Written: per(from.GetWritten(), to.GetWritten()),
+		Limited: per(from.GetLimitedNanos(), to.GetLimitedNanos()) / 1e9,
 	}
 	if r.Operations > 0 {
 		r.Latency = per(from.GetNanos(), to.GetNanos()) / r.Operations / 1e9

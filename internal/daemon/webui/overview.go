@@ -41,6 +41,7 @@ type overview struct {
 	History   some[*adminpb.HistoryReply_Area]
 	Keys      []AccessKey
 	MoreKeys  bool
+	Rates     *adminpb.ListRatesReply
 
 	Buckets     []Bucket
 	MoreBuckets bool
@@ -114,6 +115,9 @@ func (s *Server) overview(ctx context.Context) *overview {
 		buckets, more, _ := s.cfg.Buckets(ctx) // likewise
 		slices.SortFunc(buckets, func(a, b Bucket) int { return cmp.Compare(a.Name, b.Name) })
 		o.Buckets, o.MoreBuckets = headOf(buckets, rowsShown).Rows, more || len(buckets) > rowsShown
+	}
+	if s.cfg.Rates != nil {
+		o.Rates, _ = s.cfg.Rates(ctx, &adminpb.ListRatesRequest{Most: rowsShown}) // likewise
 	}
 	wg.Wait()
 	for i, p := range parts {
@@ -215,14 +219,15 @@ func grouped(n any) string {
 
 var functions = template.FuncMap{
 	"bytes": text.Bytes, "number": text.Number, "perSecond": perSecond, "latency": latency, "percent": percent[uint64], "filled": filled, "grouped": grouped,
-	"copyBadge": copyBadge,
-	"size":      func(n int64) string { return text.Bytes(uint64(max(n, 0))) },
-	"used":      func(d *adminpb.Disk) int { return percent(d.TotalBytes-min(d.FreeBytes, d.TotalBytes), d.TotalBytes) },
-	"nanos":     func(n int64) string { return text.Duration(time.Duration(n)) },
-	"age":       func(n int64) time.Duration { return time.Duration(n).Round(time.Second) },
-	"cluster":   func(id uint64) string { return dfs.ClusterID(id).String() },
-	"utc":       func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") },
-	"unixNano":  func(n int64) time.Time { return time.Unix(0, n) },
+	"copyBadge": copyBadge, "lower": strings.ToLower,
+	"ofTime":   func(seconds float64) string { return fmt.Sprintf("%.0f %%", 100*seconds) },
+	"size":     func(n int64) string { return text.Bytes(uint64(max(n, 0))) },
+	"used":     func(d *adminpb.Disk) int { return percent(d.TotalBytes-min(d.FreeBytes, d.TotalBytes), d.TotalBytes) },
+	"nanos":    func(n int64) string { return text.Duration(time.Duration(n)) },
+	"age":      func(n int64) time.Duration { return time.Duration(n).Round(time.Second) },
+	"cluster":  func(id uint64) string { return dfs.ClusterID(id).String() },
+	"utc":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") },
+	"unixNano": func(n int64) time.Time { return time.Unix(0, n) },
 	"name": func(name any) string { // a character that turns the direction of text could disguise a name
 		quoted := strconv.QuoteToGraphic(fmt.Sprintf("%s", name))
 		return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)

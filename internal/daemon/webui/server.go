@@ -50,9 +50,10 @@ type Config struct {
 	GivenFile string        // has an admin's certificate; empty: none
 
 	Leader     func() (adminpb.AdminClient, error)
-	AccessKeys func(context.Context) (first []AccessKey, more bool, err error) // nil: there are none
-	Buckets    func(context.Context) (first []Bucket, more bool, err error)    // likewise
-	Leaderless func() *adminpb.StatusReply                                     // the status while no leader answers
+	AccessKeys func(context.Context) (first []AccessKey, more bool, err error)                   // nil: there are none
+	Buckets    func(context.Context) (first []Bucket, more bool, err error)                      // likewise
+	Rates      func(context.Context, *adminpb.ListRatesRequest) (*adminpb.ListRatesReply, error) // likewise
+	Leaderless func() *adminpb.StatusReply                                                       // the status while no leader answers
 }
 
 // Server serves a page until Close.

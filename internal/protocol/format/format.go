@@ -135,6 +135,8 @@ const (
 	MetadataScrubs = 13 // a master verifies its rows, and compares them with those of the others
 	SkippedChunks  = 13 // a start of all masters skips the chunk numbers of a history that may be lost
 
+	RateLimits = 14 // clients, volumes and access keys can have rate limits
+
 	RenamedKeys           = 14 // a file in a bucket with versions keeps the time of its last rename
 	Webhooks              = 14 // the state has webhooks and their subscriptions, and Publish names the request that it is for
 	TrustRules            = 14 // an access key can trust the tokens of an OpenID Connect issuer

@@ -189,6 +189,7 @@ type Rights struct {
 	Key       uint64 // of the admission
 	Subvolume dfs.Ino
 	Restrict  dfs.Restrictions
+	Volume    string // as Admit got it
 	Claim     string
 	Pods      []string
 }
@@ -199,7 +200,7 @@ func (l *Leader) Rights(key uint64) (r Rights, ok bool) {
 	if row == nil {
 		return r, false
 	}
-	r = Rights{Key: key, Subvolume: dfs.Ino(row.Top), Claim: row.Admission.Claim, Pods: row.Admission.Pods}
+	r = Rights{Key: key, Subvolume: dfs.Ino(row.Top), Volume: row.Admission.Volume, Claim: row.Admission.Claim, Pods: row.Admission.Pods}
 	if row.Admission.ReadOnly || r.Subvolume.InSnapshot() {
 		r.Restrict = dfs.ReadOnly
 	}

@@ -53,6 +53,10 @@ func (l *Leader) createVolume(ctx context.Context, req *volumepb.CreateVolumeReq
 		return nil, err
 	}
 	want, err := l.wanted(folder, req)
+	limit := limitOf(req)
+	if err == nil && limit != nil {
+		err = l.cfg.Rates.Check(ctx, limit)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +87,10 @@ func (l *Leader) createVolume(ctx context.Context, req *volumepb.CreateVolumeReq
 	}
 	if x.Schedule.Every > 0 {
 		l.cfg.History.Reschedule()
+	}
+	if err == nil && limit != nil {
+		limit.Volume, limit.Claim, out.RateLimited = out.Id, x.Claim, true
+		err = l.cfg.Rates.Begin(ctx, limit)
 	}
 	return out, err
 }

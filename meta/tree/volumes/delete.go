@@ -68,6 +68,9 @@ func (l *Leader) remove(ctx context.Context, x *meta.Volume) error {
 		err = l.group.ReadLong(ctx, func(v meta.View) error { return l.locate(v, x, op) })
 	}
 	if err == nil {
+		err = l.cfg.Rates.End(ctx, l.idOf(x.Key, x.Serial)) // first, because a repeated call would not find the volume
+	}
+	if err == nil {
 		err = l.change(ctx, op)
 	}
 	switch {

@@ -36,6 +36,7 @@ type Config struct {
 	History    *history.Keeper
 	Trees      *bulk.Jobs
 	Chunks     *repair.Keeper
+	Rates      Rates
 
 	Space      func(dfs.Class) (total, free uint64)       // of the chunk servers, raw
 	SessionsOf func(admission uint64) []dfs.SessionID     // that were opened under an admission
