@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
 # What must hold. The step NAME is the function step_NAME, here or in pool.sh and changes.sh.
 
-steps=(values install manual modes size snapshots folder retained parameters users names s3 token fencing handover both dead postgres upgrade
+steps=(values install manual modes size snapshots folder retained parameters rate users names s3 token fencing handover both dead postgres upgrade
   drain pool expiry second-fault existing reinstall clean recover gitops released)
 
 run_steps() {
@@ -219,6 +219,35 @@ step_parameters() {
   event wrong 'raid5.*copies='
   event wide 'servers'
   clear_away && gone storageclass chosen wrong wide
+}
+
+# seconds_of COMMAND... prints how long a command takes.
+seconds_of() { local began=$SECONDS && "$@" && echo $((SECONDS - began)); }
+
+both_write() {
+  within a 'dd if=/dev/zero of=/slow/a bs=64k count=160 2>/dev/null' &
+  within b 'dd if=/dev/zero of=/slow/b bs=64k count=160 2>/dev/null' && wait $!
+}
+
+step_rate() {
+  local took
+  { class slow '{"writeRate": "1 MiB/s", "operationsRate": "500"}' && class typo '{"readRate": "100"}' &&
+    claim slow ReadWriteMany 1Gi '.storageClassName = "slow"' && claim typo ReadWriteOnce 1Gi '.storageClassName = "typo"' &&
+    pod a node-1 slow && pod b node-2 slow; } | apply
+  running a b
+  took=$(seconds_of both_write)
+  echo "   two nodes have written 20 MiB at 1 MiB/s in $took s"
+  ((took >= 17)) || die "the rate of the class does not hold"
+  says 'volume default/slow .* of 1.0 MiB .* of 500 .* [1-9][0-9]*s +2$' admin rate list
+
+  # At this rate the write would take a quarter of an hour.
+  says ' 100.0 KiB' admin rate set --volume slow --write 100K
+  sleep 3
+  took=$(seconds_of within a 'dd if=/dev/zero of=/slow/c bs=1M count=90 2>/dev/null & sleep 2; kill $!; ! wait $!')
+  ((took < 60)) || die "a signal has not ended the wait of a pod"
+  event typo 'give a unit'
+  clear_away && gone storageclass slow typo
+  await 240 says 'no rate limits' admin rate list
 }
 
 step_users() {
