@@ -43,6 +43,7 @@ func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder uint64, name string,
 // fillEntry fills in an inode, and reports whether the kernel may know it already. e is empty for a lookup by handle.
 func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (again bool) {
 	again = fs.lookups.Add(a.Ino, e.name) // before the reply: an invalidation from here on waits until the kernel knows the inode
+	fs.kernel.replays.Given(fs.ino(e.folder), e.name, a)
 	out.NodeId = fs.node(a.Ino)
 	if a.IsDir() && e.folder != 0 {
 		if a.Ino.IsHidden() {

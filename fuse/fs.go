@@ -131,6 +131,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 // connection.
 func (fs *fileSystem) close() {
 	fs.stop()
+	fs.kernel.replays.Stop()
 	fs.watchers.Wait()
 	fs.waiting.timers.Wait()
 	if fs.readers.HasLeft() {
@@ -254,14 +255,18 @@ func (fs *fileSystem) removeFile(handle uint64) *fileHandle {
 
 // complain logs a failure of which the program learns only the errno.
 func (fs *fileSystem) complain(op, errno string, err error, more ...any) {
-	now := time.Now()
-	fs.complainMu.Lock()
-	quiet := now.Sub(fs.complained[op]) < complainEvery
-	if !quiet {
-		fs.complained[op] = now
-	}
-	fs.complainMu.Unlock()
-	if !quiet {
+	if fs.mayComplain(op) {
 		fs.logger.Warn("request failed; more of the same are not logged for a while", append([]any{"op", op, "errno", errno, "err", err}, more...)...)
 	}
+}
+
+// mayComplain reports whether a failure of an operation is the first for a while.
+func (fs *fileSystem) mayComplain(op string) bool {
+	fs.complainMu.Lock()
+	defer fs.complainMu.Unlock()
+	if time.Since(fs.complained[op]) < complainEvery {
+		return false
+	}
+	fs.complained[op] = time.Now()
+	return true
 }

@@ -18,6 +18,7 @@ import (
 	"dfs/client"
 	"dfs/fuse/internal/caller"
 	"dfs/fuse/internal/device"
+	"dfs/fuse/internal/replay"
 	"dfs/fuse/internal/replywatch"
 	"dfs/fuse/internal/view"
 )
@@ -39,6 +40,7 @@ type kernelCache struct {
 	names atomic.Bool   // the kernel can expire a name; else it caches none
 	drops chan struct{} // has one value for each invalidation of pages under way
 
+	replays   *replay.Replayer // raises events in the kernel; nil without a takeover state
 	retries   retries
 	resizers  replywatch.Set // see resize.go
 	inherited sync.Map       // by inode: a channel that is closed when the pages from before a takeover are gone
@@ -155,6 +157,7 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, r view.Request) time.Duration {
 	if a.Ino.InSnapshot() {
 		return fs.keepInSnapshot(a)
 	}
+	fs.kernel.replays.Settle(a.Ino)
 	if _, own := fs.ownPages(a, false); own {
 		fs.views.Tell(a, r, func(*dfs.Attr) time.Duration { return 0 })
 		fs.invalidateAttr(a.Ino)

@@ -20,6 +20,7 @@ const replaceTimeout = 5 * time.Second
 // because the next process may be of a version without the journal. Later requests wait for that process.
 func (s *Server) Yield(ctx context.Context) error {
 	fs, paused := s.fs, ctx
+	fs.kernel.replays.Stop()
 	// The mount still serves during this first round. If that is stuck, all programs would wait for the second in vain.
 	if fs.client.WriteBack(ctx) != nil && fs.client.Unwritten() {
 		var cancel context.CancelFunc
@@ -44,6 +45,7 @@ func (s *Server) Yield(ctx context.Context) error {
 // Config.State must not be nil.
 func (s *Server) Leave(ctx context.Context) error {
 	fs := s.fs
+	fs.kernel.replays.Stop()
 	fs.finishWrites(leaveWrites)
 	fs.readers.Stop(leaveRequests)
 	err := fs.client.WriteBack(ctx)
@@ -59,6 +61,7 @@ func (s *Server) Leave(ctx context.Context) error {
 // End stops serving a mount that is unmounted here, and lives on in another namespace. Its programs get errors as soon as
 // no process has the connection. The client goes on.
 func (s *Server) End() {
+	s.fs.kernel.replays.Stop()
 	s.fs.readers.Stop(leaveRequests)
 	s.fs.stop()
 	<-s.done

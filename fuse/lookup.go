@@ -108,6 +108,7 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	if fs.lookups.Of(fs.ino(nodeid)).Times() == 0 {
 		fs.views.Forget(fs.ino(nodeid))
 		fs.folders.Forget(fs.ino(nodeid))
+		fs.kernel.replays.Forget(fs.ino(nodeid))
 		fs.places.forget(nodeid)
 	} else if isRoute(nodeid) { // the kernel knows the folder by another route too
 		fs.places.forget(nodeid)

@@ -60,6 +60,10 @@ type Config struct {
 	// from before a file's first lock does not end the fcntl locks of its process, as POSIX wants.
 	StrictClose bool
 
+	// Replay is folders below the mount's root, such as "/inbox". Programs get inotify events for other clients' changes in them
+	// (docs/manual/changes.md). It needs root, State, and a program that calls RunReplayer.
+	Replay []string
+
 	// For a mount that outlives its process.
 	Device *os.File // from Connect; Mountpoint is then the same as for Connect, without symlinks
 	State  *TakeoverState
@@ -150,6 +154,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("mount on %s: the first request failed: %w", mountpoint, err)
 	}
 	fs.noteProtocol(srv.KernelSettings())
+	fs.kernel.replays.Start(fs.base)
 	if err := setReadAhead(mountpoint, cmp.Or(cfg.ReadAhead, readAheadBytes)); err != nil {
 		// Ordinary users and containers may not set it. The mount is only slower then.
 		cfg.Logger.Debug("read-ahead stays at the kernel's default", "mountpoint", mountpoint, "err", err)
@@ -173,6 +178,9 @@ func (cfg *Config) where() (string, error) {
 
 // begin makes the connection, or takes one over.
 func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (*gofuse.Server, error) {
+	if err := fs.prepareReplay(ctx, &cfg, mountpoint); err != nil {
+		return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
+	}
 	if cfg.State == nil {
 		attaching.Lock()
 		defer attaching.Unlock()
@@ -328,6 +336,7 @@ func (s *Server) umount(flags int) error {
 		return nil // another program has unmounted it
 	default:
 	}
+	s.fs.kernel.replays.Pause()
 	s.fs.hold.end()
 	err := umount(s.mountpoint, flags)
 	if err == nil && flags == 0 {

@@ -18,6 +18,9 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 		return gofuse.ENOSYS
 	}
 	fs.dropResent(&input.InHeader)
+	if input.Flags&openToRun != 0 {
+		defer fs.kernel.replays.Runs(fs.ino(input.NodeId))()
+	}
 	if ino := fs.ino(input.NodeId); input.Flags&openToRun != 0 && ino.IsHidden() {
 		if err := fs.mayRun(r, &input.InHeader, ino); err != nil {
 			return r.status(err)

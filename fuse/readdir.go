@@ -41,7 +41,8 @@ func (fs *fileSystem) listPlus(cancel <-chan struct{}, input *gofuse.ReadIn, out
 		if entry == nil {
 			return false
 		}
-		if attr != nil && attr.Ino != 0 { // "." and ".." have none: the kernel skips their node 0
+		// "." and ".." have no attributes: the kernel skips their node 0.
+		if attr != nil && attr.Ino != 0 && !fs.kernel.replays.Withholds(fs.ino(input.NodeId), e.Name, attr) {
 			fs.fillMade(entry, input.NodeId, e.Name, attr, lease)
 		}
 		return true

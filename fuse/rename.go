@@ -28,6 +28,7 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 	if err == nil {
 		fs.places.turn(uint64(victim.Ino), true)
 		fs.places.renamed(source, target, input.Flags&dfs.RenameExchange != 0)
+		fs.kernel.replays.Renamed(from, name, to, newName, input.Flags&dfs.RenameExchange != 0)
 		fs.last.renamesIn(source.folder).Add(1)
 		fs.last.renamesIn(target.folder).Add(1)
 		fs.expireInStandIn(source, target)

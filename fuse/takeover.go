@@ -120,7 +120,7 @@ func attachTo(fs *fileSystem, conn *os.File, l *TakeoverState, opts *gofuse.Moun
 	if _, status := protocol.HandleRequest([][]byte{init}, [][]byte{make([]byte, stateTextMax)}); !status.Ok() {
 		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
-	fs.readers = device.Readers{FD: pair[0], Protocol: protocol, Logger: fs.logger, Replied: fs.replies.Sent, Ended: fs.stop}
+	fs.readers = device.Readers{FD: pair[0], Protocol: protocol, Logger: fs.logger, Replied: fs.replies.Sent, Ended: fs.stop, Screen: fs.kernel.replays.Screen}
 	if fs.crowd != nil {
 		fs.readers.Buffers, fs.readers.Dozes = fs.crowd.buffers, true
 	}

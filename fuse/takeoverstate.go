@@ -41,6 +41,9 @@ const (
 	stateInit     = 512                // offset of the kernel's INIT: length, bytes
 	stateReply    = 1024               // offset of the reply to it: length, bytes
 	stateTextMax  = 500
+	stateChild    = 1536 // offset of the thread that replays changes: see replayState
+	stateCursor   = 1568 // offset of a counter, which says which of two texts is the cursor of the replays
+	stateCursors  = 2048
 	stateFiles    = 4096
 	filesKept     = 64 << 10
 	fileRecord    = 40 // handle, inode, OPEN's number, flags, uid, gid, state
@@ -49,6 +52,9 @@ const (
 	stateBytes    = stateNodes + 8*nodesKept
 
 	sessionsKept = 32
+
+	stateMagicChild  = 0x6466734c45444732 // "dfsLEDG2": the same layout, and stateChild counts
+	stateCursorBytes = 512
 )
 
 // Words of the head, as offsets.
@@ -91,7 +97,7 @@ func OpenTakeoverState(f *os.File) (*TakeoverState, error) {
 	t := &TakeoverState{file: f, mem: mem}
 	if magic := t.word(headMagic); magic.Load() == 0 {
 		magic.Store(stateMagic)
-	} else if magic.Load() != stateMagic {
+	} else if magic.Load() != stateMagic && magic.Load() != stateMagicChild {
 		return nil, fmt.Errorf("%w: its state is of another version", ErrTakeover)
 	}
 	return t, nil

@@ -35,6 +35,7 @@ type lastKnown struct {
 // local file system. It waits for Config.OpTimeout at most, once for each unmount. The end of the
 // mount reports what has failed.
 func (fs *fileSystem) writeBack(ctx context.Context) (done bool) {
+	defer fs.kernel.replays.Pause() // the unmount comes next
 	fs.hold.backMu.Lock()
 	defer fs.hold.backMu.Unlock()
 	if time.Since(fs.hold.failed) < failedFor {

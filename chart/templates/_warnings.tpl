@@ -38,7 +38,7 @@ cluster.masterDir is in {{ . }}/chunk, which belongs to the chunk server: take a
 storageClass.parameters.{{ $name }} is on: want off, or a time such as 7d
 {{- end }}
 {{- end }}
-{{- $options := "^(|r[ow]|defaults|-netdev|nofail|lazytime|allow-other|root-squash|(no|rel|strict)?atime|(no)?(diratime|dev|suid|exec|symfollow)|(a|dir)?sync|((fs|def|root)?context|op-timeout|read-ahead)=.*)$" }}
+{{- $options := "^(|r[ow]|defaults|-netdev|nofail|lazytime|allow-other|root-squash|(no|rel|strict)?atime|(no)?(diratime|dev|suid|exec|symfollow)|(a|dir)?sync|((fs|def|root)?context|op-timeout|read-ahead|notify)=.*)$" }}
 {{- range regexReplaceAll "\"[^\"]*\"" (join "," .Values.storageClass.mountOptions) "" | splitList "," }}
 {{- if not (nospace . | lower | replace "_" "-" | regexMatch $options) }}
 storageClass.mountOptions has {{ quote . }}, which dfs does not know: want options such as ro, noatime, root-squash, op-timeout=60s or read-ahead=4M

@@ -21,6 +21,9 @@ import (
 )
 
 func main() {
+	if fuse.RunReplayer() {
+		return
+	}
 	cli.HideTokens()
 	err := run(context.Background(), os.Args)
 	if errors.Is(err, errReplace) {

@@ -37,6 +37,7 @@ type options struct {
 	shortNames  bool
 	debug       bool
 	path        string
+	notify      []string
 	at          string // name or time of a snapshot; empty: the present
 	opTimeout   time.Duration
 	dirty       byteSize
@@ -81,6 +82,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.shortNames, "short-names", o.shortNames, "let .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do")
 	f.StringVar(&o.path, "path", o.path, "which folder of the file system to mount")
 	f.StringVar(&o.at, "at", o.at, "mount a snapshot, read-only: its name, or a time such as 14:05 or 2026-12-20T14:05Z")
+	f.StringArrayVar(&o.notify, "notify", o.notify, "raise inotify events for other mounts' changes below this folder of the mount, such as /inbox; repeat it for more; needs root")
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
@@ -195,6 +197,9 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 		return cli.Usagef("path=%s: must begin with /, the root of the file system", o.path)
 	}
 	o.readOnly = o.readOnly || o.at != ""
+	if err := (&fuse.Config{ReadOnly: o.readOnly, Replay: o.notify}).CheckReplay(); err != nil {
+		return cli.Usagef("%w", err)
+	}
 	if o.dirty < minDirty {
 		return cli.Usagef("dirty=%s: want at least %s", o.dirty.String(), byteSize(minDirty))
 	}

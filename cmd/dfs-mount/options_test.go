@@ -98,6 +98,9 @@ func TestMistakesAreOneLineAndExitCode2(t *testing.T) {
 		{[]string{"-o", "dirty=lots", "a", dir}, "want a number of bytes"},
 		{[]string{"-o", "dirty=1K", "a", dir}, "at least 8M"},
 		{[]string{"-o", "path=sub", "a", dir}, "must begin with /"},
+		{[]string{"-o", "notify=/inbox,ro", "a", dir}, "read-only bind mount"},
+		{[]string{"-o", "notify=../inbox", "a", dir}, "such as notify=/inbox"},
+		{[]string{"-o", "notify", "a", dir}, "wants a value"},
 		{[]string{"--no-such-flag", "a", dir}, "unknown flag"},
 	} {
 		err := run(context.Background(), append([]string{"dfs-mount"}, c.args...))

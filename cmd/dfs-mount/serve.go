@@ -188,6 +188,7 @@ func mountConfig(opts *options, w *supervisor.Worker, fs *client.FS, root dfs.In
 		Registerer: registry,
 
 		StrictClose: opts.strictClose,
+		Replay:      opts.notify,
 	}
 	w.Attach(&cfg)
 	return cfg

@@ -21,11 +21,13 @@ find_packages() {
   mapfile -t packages < <(go list -e ./... | grep -vxFf <(go list -e "${plain[@]}" "${rules[@]}" "${mounts[@]}" ./client ./test/{cluster,sim,e2e}))
 }
 
+watchers=(inotifywait:inotify-tools strace:strace node:nodejs syncthing:syncthing) # the programs of the tests of notify
+
 install_tools() {
   scripts/install-tools shellcheck:shellcheck git:git gcc:gcc nft:nftables fusermount3:fuse3 ip:iproute2 nsenter:util-linux fio:fio sqlite3:sqlite3 \
     setfacl:acl setfattr:attr setcap:libcap2-bin rsync:rsync restic:restic curl:curl tar:tar zip:zip unzip:unzip diff:diffutils busybox:busybox-static \
     pg_ctlcluster:postgresql mariadbd:mariadb-server-core mariadb:mariadb-client-core smbd:samba '/usr/lib*/*/samba/vfs/fruit.so:samba-vfs-modules' smbclient:smbclient \
-    ganesha.nfsd:nfs-ganesha-vfs nfs-cp:libnfs-utils prometheus:prometheus rclone:rclone s3cmd:s3cmd '/usr/lib/python3*/*-packages/boto3:python3-boto3' "$@"
+    ganesha.nfsd:nfs-ganesha-vfs nfs-cp:libnfs-utils prometheus:prometheus rclone:rclone s3cmd:s3cmd '/usr/lib/python3*/*-packages/boto3:python3-boto3' "${watchers[@]}" "$@"
 }
 
 check_format() {

@@ -58,6 +58,7 @@ part_long_bad_days() {
 part_long_caches() {
   phase "smallest caches" on_mounts -small
   phase "disk cache" on_mounts -run "$table_of_calls" -cached
+  phase "replays for inotify" on_mounts -run "$table_of_calls|AppendedLinesAreWhole|UsersReadWhatTheModelAllows" -notify
 }
 
 # Other tests of clusters also count requests or round trips, which is what heuristics save.
@@ -118,11 +119,11 @@ part_kubernetes_test() {
 
 in_guest() { # VERB...
   local verb
-  phase "tools" scripts/install-tools qemu-system-x86_64:qemu-system-x86 busybox:busybox-static cpio:cpio xz:xz-utils mmdebstrap:mmdebstrap
+  phase "tools" scripts/install-tools qemu-system-x86_64:qemu-system-x86 busybox:busybox-static cpio:cpio xz:xz-utils mmdebstrap:mmdebstrap "${watchers[@]}"
   for verb; do phase "guest $verb" scripts/guest "$verb"; done
 }
 
-part_guest() { in_guest test calls; }
+part_guest() { in_guest test calls notify; }
 
 part_guest_debian() { in_guest shutdown disks pause; }
 

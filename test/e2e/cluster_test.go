@@ -450,6 +450,9 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 	if *small {
 		args = append(args, "-o", "dirty=8M,cache=1,metadata-cache=1M")
 	}
+	if *notify && !slices.ContainsFunc(strings.Split(strings.Join(opts, ","), ","), func(o string) bool { return o == "ro" || strings.HasPrefix(o, "at=") }) {
+		args = append(args, "-o", "notify=/")
+	}
 	masters := cmp.Or(c.mountToken, strings.Join(c.addrs, ","))
 	for _, o := range opts {
 		if strings.HasPrefix(o, "dfs1-") { // TOKEN@MASTERS

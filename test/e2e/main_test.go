@@ -16,6 +16,7 @@ var (
 	full   = flag.Bool("full", false, "the sizes of a large machine")
 	cached = flag.Bool("cached", false, "give each mount a disk cache, and no cache of bytes in memory")
 	small  = flag.Bool("small", false, "give each mount the smallest caches that its flags allow")
+	notify = flag.Bool("notify", false, "give each mount that can write the option notify=/")
 	keep   = flag.Bool("keep", false, "keep the folders with logs and data")
 	bin    = flag.String("bin", "", "folder with the binaries to test; empty: they are built")
 )

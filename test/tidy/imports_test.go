@@ -79,6 +79,7 @@ var table = []row{
 	{"client/files", ". client internal/protocol/access"},
 	{"client/objects", wire + "client client/append client/fetch client/internal/session internal/activity"},
 	{"client", inner + "client/* internal/cli/input internal/clock internal/daemon/enroll internal/disk internal/mount/yield internal/openfile"},
+	{"fuse/internal/replay", basics + "client fuse/internal/caller fuse/internal/device"},
 	{"fuse/internal/*", basics + "rpc internal/host/mountinfo internal/protocol/access internal/receipt"},
 	{"fuse", basics + "object client client/diskcache client/journal fuse/* internal/activity internal/cli/input internal/host/mountinfo internal/mount/yield internal/protocol/access internal/protocol/allowance internal/receipt"},
 
@@ -107,7 +108,7 @@ var importers = map[string]string{
 	"github.com/cockroachdb/pebble":          "meta/store",
 	"go.etcd.io/raft":                        "meta/raft/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
-	"github.com/hanwen/go-fuse":              "fuse fuse/internal/device",
+	"github.com/hanwen/go-fuse":              "fuse fuse/internal/device fuse/internal/replay",
 	"google.golang.org/grpc":                 "meta/certs meta/clients/* meta/data/* meta/history meta/integrity/* meta/jobs/* meta/leader meta/mirrors meta/rates meta/raft/group meta/s3/objects meta/server meta/tree/* mirror/* csi/* rpc chunk/server client client/append client/internal/* cmd/* proto/* internal/cli/adminclient internal/daemon/probe internal/protocol/throttle internal/transfer/backupintent",
 	"github.com/prometheus":                  "meta/mirrors s3/gateway internal/daemon/adminhttp internal/mount/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "mirror/cmd/* csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",

@@ -14,12 +14,16 @@ import (
 	"dfs/csi/cluster"
 	"dfs/csi/node"
 	"dfs/csi/plugin"
+	"dfs/fuse"
 	"dfs/internal/cli"
 	"dfs/internal/cli/input"
 	"dfs/internal/mount/supervisor"
 )
 
 func main() {
+	if fuse.RunReplayer() {
+		return
+	}
 	cli.HideTokens()
 	os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:]))
 }

@@ -26,6 +26,7 @@
 //   - Whether the thread has a program (status, syscall; IsProgram, WithoutProgram). Requests of the kernel's own threads, and
 //     of a process in exit or exec, look like any other.
 //   - The process of the thread (status, stat, task; ProcessOf, BelongsTo). A request names only the thread.
+//   - Whether a thread is still the child that replays changes (stat; Thread). Its number may have been used again.
 //   - Whether the program is umount(8) (comm; IsUmount). It asks for attributes as any program does, before the kernel tells
 //     of an unmount.
 //

@@ -135,8 +135,30 @@ func (x *exchange) replyBytes() int {
 	return 0
 }
 
+// Screen sees each request before its handler does. If it takes the request, it returns the status and the body of the reply.
+type Screen func(request []byte) (body []byte, status gofuse.Status, taken bool)
+
+// handle puts the reply into x.out, and returns its length.
+func (x *exchange) handle(protocol *gofuse.ProtocolServer, screen Screen) int {
+	var body []byte
+	status, taken := gofuse.OK, false
+	if screen != nil {
+		body, status, taken = screen(x.request)
+	}
+	if !taken {
+		n := 0
+		if n, status = protocol.HandleRequest(x.in[:], x.out[:]); status.Ok() {
+			return n
+		}
+		body = nil
+	}
+	n := OutHeaderLen + copy(x.out[1], body)
+	_, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: uint32(n), Status: -int32(status), Unique: x.header().Unique}) // it fits
+	return n
+}
+
 // answer calls the request's handler, and sends the reply.
-func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
+func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer, screen Screen) error {
 	defer x.free()
 	body := x.reply[OutHeaderLen:]
 	if n := x.replyBytes(); n > len(body) {
@@ -144,10 +166,7 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 		defer rpc.Free(body)
 	}
 	x.in[0], x.out = x.maskRoot(), [2][]byte{x.reply[:OutHeaderLen], body}
-	n, status := protocol.HandleRequest(x.in[:], x.out[:])
-	if !status.Ok() {
-		n, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: OutHeaderLen, Status: -int32(status), Unique: x.header().Unique}) // it fits
-	}
+	n := x.handle(protocol, screen)
 	if n == 0 {
 		return nil // the kernel wants no reply
 	}

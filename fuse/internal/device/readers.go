@@ -26,6 +26,7 @@ type Readers struct {
 	Logger   *slog.Logger
 	Ended    func()                             // called when the connection has ended
 	Replied  func(thread uint32, unique uint64) // called when the kernel has a reply; may be nil
+	Screen   Screen                             // may be nil
 	spare    int                                // the most readers that wait for a request
 	Buffers  *RequestBuffers
 	Inbox    *Inbox        // nil: the kernel can send requests again
@@ -229,7 +230,7 @@ func (s *Readers) read(x *exchange) {
 func (s *Readers) answer(x *exchange) {
 	h := *x.header() // the answer frees it
 	unique, _ := UniqueOf(h.Unique)
-	if err := x.answer(s.FD, s.Protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
+	if err := x.answer(s.FD, s.Protocol, s.Screen); err != nil && err != unix.ENOENT && err != unix.ENODEV {
 		s.Logger.Warn("the kernel refuses a reply", "err", err)
 	}
 	if !s.Muted.Load() {

@@ -76,7 +76,7 @@ func TestOptions(t *testing.T) {
 	if err != nil || c.Atime != client.NoAtime || !f.ReadOnly || c.Restrict == 0 || c.OpTimeout.Seconds() != 10 || f.ReadAhead != 128<<10 || fmt.Sprint(f.Options) != "[noexec]" {
 		t.Errorf("%+v, %+v, %v", c, f, err)
 	}
-	for _, word := range []string{"fd=3", "op-timeout", "op-timeout=0s", "read-ahead=1", "ro=false"} {
+	for _, word := range []string{"fd=3", "op-timeout", "op-timeout=0s", "read-ahead=1", "ro=false", "notify"} {
 		if err := (Spec{Options: []string{word}}).Check(); !errors.Is(err, ErrSpec) || !strings.Contains(err.Error(), word) {
 			t.Errorf("%s: %v", word, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dfs/client"
+	"dfs/fuse"
 	"dfs/internal/mount/supervisor"
 )
 
@@ -46,6 +47,9 @@ type (
 )
 
 func TestMain(m *testing.M) {
+	if fuse.RunReplayer() {
+		return
+	}
 	var r role
 	if json.Unmarshal([]byte(os.Getenv(roleEnv)), &r) != nil {
 		os.Exit(m.Run())

@@ -27,7 +27,7 @@ type Spec struct {
 var ErrSpec = errors.New("cannot mount")
 
 const knownOptions = "ro, noatime, relatime, strictatime, nodiratime, sync, dirsync, dev, suid, noexec, nosymfollow, root-squash, " +
-	"op-timeout=TIME, read-ahead=SIZE, and the labels of SELinux"
+	"op-timeout=TIME, read-ahead=SIZE, notify=FOLDER, and the labels of SELinux"
 
 // Check reports what is wrong with the options.
 func (s Spec) Check() error {
@@ -51,6 +51,9 @@ func (s Spec) configs() (c client.Config, f fuse.Config, err error) {
 				return c, f, fmt.Errorf("%w with the option %q: %w", ErrSpec, word, err)
 			}
 		}
+	}
+	if err := f.CheckReplay(); err != nil {
+		return c, f, fmt.Errorf("%w: %w", ErrSpec, err)
 	}
 	if f.ReadOnly {
 		c.Restrict |= dfs.ReadOnly
@@ -85,6 +88,8 @@ func apply(c *client.Config, f *fuse.Config, word string) (err error) {
 		if _, err := os.Stat("/sys/fs/selinux/enforce"); err == nil { // else the kernel would refuse it
 			f.Options = append(f.Options, name+value)
 		}
+	case "notify=":
+		f.Replay = append(f.Replay, value)
 	case "op-timeout=":
 		if c.OpTimeout, err = time.ParseDuration(strings.ToLower(value)); err != nil || c.OpTimeout <= 0 {
 			return errors.New("want a time, for example 60s")
