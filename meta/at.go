@@ -13,7 +13,7 @@ import (
 func (v View) At(number uint64) View {
 	s, err := v.Snapshot(number)
 	if err != nil {
-		v.Rows = row.Failing{Err: err}
+		v.Rows, v.cache = row.Failing{Err: err}, nil
 		return v
 	}
 	return v.Of(&s)
@@ -25,6 +25,13 @@ func (v View) Of(s *Snapshot) View {
 		v.Scope = &scope{*s, map[dfs.Ino]bool{}}
 	}
 	return v
+}
+
+// AsSnapshot returns the view of a snapshot of everything that would be taken now. It differs from the present only in that it
+// lacks the inodes without a name.
+func (v View) AsSnapshot() (View, error) {
+	f, err := v.Features()
+	return v.asOf(f.LastSnapshot + 1), err
 }
 
 // asOf returns a view of the rows as of a number. It is right only for the inodes that a snapshot with this number has.

@@ -17,7 +17,7 @@ type bucket struct {
 func (v View) Bucket(parent dfs.Ino, name string) (*bucket, error) {
 	b := &bucket{}
 	k := row.AppendKey2(b.key[:0], row.KindDentry, uint64(parent), v.Hash(name))
-	val, err := v.Rows.Get(k)
+	val, err := v.get(k)
 	if err != nil || val == nil {
 		return b, err
 	}

@@ -150,6 +150,6 @@ func (v View) Purged(ino dfs.Ino) bool {
 		in, err := v.InodeRow(ino)
 		return err == nil && in == nil
 	}
-	row, err := v.Rows.Get(row.Key1(row.KindInode, uint64(ino)))
+	row, err := v.get(row.Key1(row.KindInode, uint64(ino)))
 	return err == nil && row == nil
 }

@@ -76,5 +76,14 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 	return l, nil
 }
 
+// NamesAt returns the names of a folder that have one hash.
+func (v View) NamesAt(folder dfs.Ino, hash uint64) ([]row.Dentry, error) {
+	b, err := v.get(row.Key2(row.KindDentry, uint64(folder), hash))
+	if b == nil {
+		return nil, err
+	}
+	return row.DecodeDentries(b)
+}
+
 // CookieNear returns the cookie of a name, or one just below it if names of the folder have the same hash.
 func CookieNear(name string) uint64 { return row.HashName(name) << row.SlotBits }

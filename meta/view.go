@@ -16,6 +16,7 @@ type View struct {
 	Hash   func(name string) uint64
 	within dfs.Ino    // see Within
 	joined *joinMarks // nil: none
+	cache  *rowCache  // see Cached
 
 	unprotected bool            // the flags of chattr do not count
 	premises    access.Premises // of the command
@@ -482,7 +483,7 @@ func (v View) Counters() (Counters, error) {
 // InodeRow returns the row of an inode; nil if the view does not have it.
 func (v View) InodeRow(ino dfs.Ino) (*row.Inode, error) {
 	var buf [9]byte
-	b, err := v.Rows.Get(row.AppendKey1(buf[:0], row.KindInode, uint64(ino)))
+	b, err := v.get(row.AppendKey1(buf[:0], row.KindInode, uint64(ino)))
 	if err != nil || b == nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"strings"
 
@@ -25,7 +26,10 @@ type Batch struct {
 	failed    error // see note
 }
 
-var _ meta.Table = (*Batch)(nil)
+var (
+	_ meta.Table     = (*Batch)(nil)
+	_ meta.Preloader = (*Batch)(nil)
+)
 
 // row is a key as a batch sees it.
 type row struct {
@@ -68,6 +72,32 @@ func (b *Batch) Get(key []byte) ([]byte, error) {
 	r := &row{key: string(key), value: value}
 	b.rows[r.key] = r
 	return value, nil
+}
+
+// Preload implements meta.Preloader. One iterator passes the keys in order, so each search goes on from the last one.
+func (b *Batch) Preload(keys [][]byte) error {
+	slices.SortFunc(keys, bytes.Compare)
+	it, err := b.committed.src.NewIter(nil) // b.rows has all that the batch has written
+	if err != nil {
+		return b.note(err)
+	}
+	for _, key := range keys {
+		if _, known := b.recent.get(key); known || b.rows[string(key)] != nil {
+			continue
+		}
+		var value []byte
+		if b.key = prefixed(b.key, key); it.SeekPrefixGE(b.key) {
+			value, err = it.ValueAndErr()
+		} else {
+			err = it.Error()
+		}
+		if err != nil {
+			break
+		}
+		r := &row{key: string(key), value: bytes.Clone(value)}
+		b.rows[r.key] = r
+	}
+	return b.note(errors.Join(err, it.Close()))
 }
 
 // Scan implements meta.Reader.

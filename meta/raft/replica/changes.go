@@ -34,6 +34,14 @@ func (w watched) Delete(k []byte) error {
 	return w.Table.Delete(k)
 }
 
+// Preload implements meta.Preloader.
+func (w watched) Preload(keys [][]byte) error {
+	if t, can := w.Table.(meta.Preloader); can {
+		return t.Preload(keys)
+	}
+	return nil
+}
+
 func (c *Changes) note(k []byte) {
 	switch k[0] {
 	case row.KindChunk:
