@@ -49,6 +49,9 @@ func (o *PutSubvolume) apply(tx *tx) (Reply, error) {
 		delete(tx.memo.subvolumes, o.Ino)
 		enterSubvolume(top, o.Ino)
 	}
+	if err := tx.preload(o.Entries); err != nil {
+		return Reply{}, err
+	}
 	whole := a.Whole
 	for _, e := range o.Entries {
 		if err := tx.number(o.Ino, a, e); err != nil {

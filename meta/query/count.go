@@ -3,7 +3,6 @@ package query
 import (
 	"cmp"
 	"maps"
-	"path"
 	"slices"
 
 	"dfs"
@@ -226,39 +225,37 @@ func (t *treeCount) run() error {
 
 // walk adds an inode, and all below it. With ifInside it leaves out one of another subvolume.
 func (t *treeCount) walk(top dfs.Ino, ifInside bool) error {
-	type place struct {
-		ino  dfs.Ino
-		path string
+	in, err := t.v.ExistingInode(top)
+	if err != nil {
+		return err
 	}
-	for todo := []place{{ino: top}}; len(todo) > 0; {
-		at := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
-		in, err := t.v.ExistingInode(at.ino)
-		if err != nil {
-			return err
+	insides := map[dfs.Ino]bool{} // by subvolume
+	isInside := func(in *row.Inode) (inside bool, err error) {
+		inside, known := insides[in.Area]
+		if !known {
+			inside, err = t.v.Inside(t.subvolume, &in.Attr)
+			insides[in.Area] = inside
 		}
-		inside, err := t.v.Inside(t.subvolume, &in.Attr)
-		if err = cmp.Or(err, t.stop()); err != nil || ifInside && !inside && at.ino == top {
-			return err
-		}
-		if t.add(in, at.path, inside); !in.IsDir() || in.Size == 0 {
-			continue
-		}
-		err = t.v.Rows.Scan(row.Key1(row.KindDentry, uint64(in.Ino)), row.After(row.KindDentry, uint64(in.Ino)), func(_, b []byte) (bool, error) {
-			names, err := row.DecodeDentries(b)
-			for _, e := range names {
-				todo = append(todo, place{e.Ino, path.Join(at.path[:min(len(at.path), dfs.PathMax)], e.Name)})
-			}
-			return true, err
-		})
-		if err != nil {
-			return err
-		}
+		return inside, cmp.Or(err, t.stop())
 	}
-	return nil
+	inside, err := isInside(in)
+	if err != nil || ifInside && !inside {
+		return err
+	}
+	if t.add(in, nil, "", inside); !in.IsDir() || in.Size == 0 {
+		return nil
+	}
+	return walkTree(t.v, &Walked{Inode: in}, func(dir *Walked, name string, in *row.Inode) (*Walked, error) {
+		inside, err := isInside(in)
+		if t.add(in, dir, name, inside); !in.IsDir() || in.Size == 0 {
+			return nil, err
+		}
+		return &Walked{Inode: in, Up: dir, Name: name}, err
+	})
 }
 
-func (t *treeCount) add(in *row.Inode, path string, inside bool) {
+// add counts an inode by one of its names. dir is nil for the top of a walk.
+func (t *treeCount) add(in *row.Inode, dir *Walked, name string, inside bool) {
 	f := t.files[in.Ino]
 	if f == nil && inside {
 		t.use = t.use.Plus(in.Charge().Use)
@@ -273,7 +270,7 @@ func (t *treeCount) add(in *row.Inode, path string, inside bool) {
 		return
 	}
 	if f == nil {
-		f = &linkedFile{path, in.Nlink, inside}
+		f = &linkedFile{dir.Path(name), in.Nlink, inside}
 		t.files[in.Ino] = f
 	}
 	if f.missing--; f.missing == 0 && inside {

@@ -1,8 +1,6 @@
 package query
 
 import (
-	"fmt"
-
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/row"
@@ -44,56 +42,38 @@ func EachFileOfSubvolume(v meta.View, folder dfs.Ino, fn func(*row.Inode) error)
 // walkSubvolume calls fn for each name in a subvolume, until it fails. A folder comes before what it contains. The walk
 // leaves out what subvolumes within this one contain. Old versions of objects and delete markers come without a name.
 func walkSubvolume(v meta.View, folder dfs.Ino, fn func(dir dfs.Ino, name string, in *row.Inode) error) error {
-	todo := []dfs.Ino{folder}
+	top, err := v.InodeRow(folder)
+	if err != nil || top == nil {
+		return err
+	}
 	removals, err := v.Removals()
 	if err != nil {
 		return err
 	}
+	tops := []*row.Inode{top}
 	for _, j := range removals { // their rests come back
 		if top, err := v.InodeRow(j.Top); err != nil {
 			return err
 		} else if top != nil && top.Area == folder && top.Ino != folder {
-			todo = append(todo, top.Ino)
+			tops = append(tops, top)
 		}
 	}
-	buckets := map[dfs.Ino]bool{folder: true}
-	for len(todo) > 0 {
-		dir := todo[len(todo)-1]
-		if todo = todo[:len(todo)-1]; buckets[dir] {
-			err := versions.EachBelow(v.Rows, dir, func(in *row.Inode) (bool, error) { return true, fn(dir, "", in) })
-			if err != nil {
-				return err
+	eachVersion := func(bucket dfs.Ino) error {
+		return versions.EachBelow(v.Rows, bucket, func(in *row.Inode) (bool, error) { return true, fn(bucket, "", in) })
+	}
+	err = eachVersion(folder)
+	for i := 0; err == nil && i < len(tops); i++ {
+		err = walkTree(v, &Walked{Inode: tops[i]}, func(dir *Walked, name string, in *row.Inode) (_ *Walked, err error) {
+			if err := fn(dir.Ino, name, in); err != nil || !in.IsDir() || in.Area == in.Ino {
+				return nil, err
 			}
-		}
-		err := v.Rows.Scan(row.Key1(row.KindDentry, uint64(dir)), row.After(row.KindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
-			names, err := row.DecodeDentries(b)
-			if err != nil {
-				return false, err
+			if in.S3.Versions.Rule != nil {
+				err = eachVersion(in.Ino)
 			}
-			for _, e := range names {
-				in, err := v.InodeRow(e.Ino)
-				if err == nil && in == nil {
-					err = fmt.Errorf("meta: entry %q leads to inode %d, which has no row", e.Name, e.Ino)
-				}
-				if err != nil {
-					return false, err
-				}
-				if err := fn(dir, e.Name, in); err != nil {
-					return false, err
-				}
-				if in.IsDir() && in.Area != in.Ino {
-					if todo = append(todo, in.Ino); in.S3.Versions.Rule != nil {
-						buckets[in.Ino] = true
-					}
-				}
-			}
-			return true, nil
+			return &Walked{Inode: in}, err
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	return err
 }
 
 // SubvolumePath is meta.View.Path for a subvolume. It reads the other names of the folders above only if the subvolume has moved since its last snapshot,

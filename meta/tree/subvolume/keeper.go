@@ -29,7 +29,7 @@ import (
 // Times and bounds of numbering a subvolume.
 const (
 	subvolumeLook  = 1 << 16          // inodes that one look at ending subvolumes finds
-	subvolumeBatch = 256              // inodes in one command
+	subvolumeBatch = 1024             // inodes in one command
 	subvolumeEvery = 10 * time.Second // between looks at all subvolumes
 	subvolumeRetry = time.Second      // after an error
 	UnpackBytes    = 4 << 20          // that are rewritten at once

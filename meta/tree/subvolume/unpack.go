@@ -1,6 +1,7 @@
 package subvolume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,7 +14,13 @@ import (
 	"dfs/meta/row"
 )
 
-// Unpack writes those bytes again that share a record with other files. A record has bytes of one subvolume only from
+// Bounds of unpacking.
+const (
+	filesAtOnce = 4096    // whose extents it reads together
+	partsMax    = 1 << 17 // extents that it keeps, in the hope to find the rest of their records
+)
+
+// Unpack writes those bytes again that share a record with files outside. A record has bytes of one subvolume only from
 // then on.
 func (k *Keeper) Unpack(folder dfs.Ino) error { return k.unpackFolder(k.ctx, folder) }
 
@@ -42,13 +49,14 @@ type fileList func(meta.View, func(*row.Inode) error) error
 
 // unpacking is one run of Unpack.
 type unpacking struct {
-	k     *Keeper
-	files fileList
-	mover repair.Mover // nil until there are bytes to write
+	k      *Keeper
+	files  fileList
+	mover  repair.Mover // nil until there are bytes to read or write
+	padded repair.Padded
 }
 
 func (k *Keeper) unpack(ctx context.Context, files fileList) error {
-	u, known := &unpacking{k: k, files: files}, repair.SharedChunks{}
+	u, known := &unpacking{k: k, files: files, padded: repair.Padded{}}, repair.SharedChunks{} // only chunks of which the files have parts of records
 	err := u.copyEach(ctx, func(v meta.View, e dfs.Extent) (bool, error) {
 		shared, err := known.Has(v, e.Chunk)
 		return !shared, err
@@ -77,35 +85,90 @@ func (u *unpacking) write(fn func(repair.Mover) error) error {
 	return fn(u.mover)
 }
 
-// copyEach gives each wanted extent that is a part of a record a copy of its own.
+// copyEach gives each wanted extent a copy of its own, unless the files have all of its record between them. The files of a
+// folder were mostly written together, so few records are left.
 func (u *unpacking) copyEach(ctx context.Context, wanted func(meta.View, dfs.Extent) (bool, error)) error {
-	var list []dfs.FileExtent
-	size := uint64(0)
-	gather := func(mover repair.Mover) error { return mover.Gather(ctx, list) }
-	err := u.k.node.Frozen(func(v meta.View) error {
-		return u.files(v, func(in *row.Inode) error {
-			return v.EachExtentOf(in.Ino, func(e dfs.Extent) error {
-				if e.Len == e.RecordLen {
-					return nil
+	return u.k.node.Frozen(func(v meta.View) error {
+		var parts []dfs.FileExtent
+		// settle copies what is left of the parts, unless that is so little that it can wait for the rest of its records.
+		settle := func(waiting int) (err error) {
+			if parts, err = u.mixed(ctx, parts); err != nil || len(parts) <= waiting {
+				return err
+			}
+			list := parts
+			parts = nil
+			return u.copyParts(ctx, v, list, wanted)
+		}
+		err := u.eachRow(v, func(in *row.Inode, r meta.ExtentRow) error {
+			for e := range meta.Records(r.Extent) {
+				if e.Len != e.RecordLen {
+					parts = append(parts, dfs.FileExtent{Ino: in.Ino, Extent: e, Area: in.Area})
 				}
-				if is, err := wanted(v, e); !is || err != nil {
-					return err
-				}
-				if size+uint64(e.Len) > UnpackBytes || len(list) == repair.GatherPieces {
-					if err := u.write(gather); err != nil {
-						return err
-					}
-					list, size = nil, 0
-				}
-				list, size = append(list, dfs.FileExtent{Ino: in.Ino, Extent: e, Area: in.Area}), size+uint64(e.Len)
+			}
+			if len(parts) < partsMax {
 				return ctx.Err()
-			})
+			}
+			return settle(partsMax / 2)
 		})
+		if err != nil {
+			return err
+		}
+		return settle(0)
 	})
-	if err != nil || len(list) == 0 {
-		return err
+}
+
+// mixed returns those of some extents whose records have further bytes than theirs and padding.
+func (u *unpacking) mixed(ctx context.Context, parts []dfs.FileExtent) (_ []dfs.FileExtent, err error) {
+	if parts = dropWhole(parts); len(parts) > 0 {
+		err = u.write(func(mover repair.Mover) error {
+			parts = u.padded.Sift(ctx, mover, parts)
+			return ctx.Err()
+		})
 	}
-	return u.write(gather)
+	return parts, err
+}
+
+// dropWhole sorts extents by their places, and takes out those that fill a record between them.
+func dropWhole(parts []dfs.FileExtent) []dfs.FileExtent {
+	slices.SortFunc(parts, func(a, b dfs.FileExtent) int {
+		return cmp.Or(cmp.Compare(a.Chunk, b.Chunk), cmp.Compare(a.Record, b.Record), cmp.Compare(a.Start, b.Start))
+	})
+	left := parts[:0]
+	for from, to := 0, 0; from < len(parts); from = to {
+		covered := uint32(0) // from the start of the record, without a gap
+		for ; to < len(parts) && repair.RecordOf(parts[to].Extent) == repair.RecordOf(parts[from].Extent); to++ {
+			if e := parts[to]; e.Start <= covered {
+				covered = max(covered, e.Start+e.Len)
+			}
+		}
+		if covered < parts[from].RecordLen {
+			left = append(left, parts[from:to]...)
+		}
+	}
+	return left
+}
+
+// copyParts writes the wanted ones of some extents again.
+func (u *unpacking) copyParts(ctx context.Context, v meta.View, parts []dfs.FileExtent, wanted func(meta.View, dfs.Extent) (bool, error)) error {
+	list := parts[:0]
+	for _, e := range parts {
+		if is, err := wanted(v, e.Extent); err != nil {
+			return err
+		} else if is {
+			list = append(list, e)
+		}
+	}
+	for len(list) > 0 {
+		n := 1
+		for size := list[0].Len; n < min(len(list), repair.GatherPieces) && size+list[n].Len <= UnpackBytes; n++ {
+			size += list[n].Len
+		}
+		if err := u.write(func(mover repair.Mover) error { return mover.Gather(ctx, list[:n]) }); err != nil {
+			return err
+		}
+		list = list[n:]
+	}
+	return nil
 }
 
 // moveShared unpacks the first of some chunks that clones may share, and returns the rest. A record stays if the files have all
@@ -113,7 +176,9 @@ func (u *unpacking) copyEach(ctx context.Context, wanted func(meta.View, dfs.Ext
 func (u *unpacking) moveShared(ctx context.Context, chunks []dfs.ChunkID) (rest []dfs.ChunkID, err error) {
 	var pieces []repair.Piece
 	err = u.k.node.Frozen(func(v meta.View) error {
-		each := func(fn func(meta.ExtentRow) error) error { return u.eachRow(v, fn) }
+		each := func(fn func(meta.ExtentRow) error) error {
+			return u.eachRow(v, func(_ *row.Inode, r meta.ExtentRow) error { return fn(r) })
+		}
 		rows, done, err := repair.UsersOf(ctx, each, len(chunks), func(r repair.Record) (int, bool) { return slices.BinarySearch(chunks, r.Chunk) })
 		pieces, rest = repair.PiecesOf(rows), chunks[done:]
 		return err
@@ -142,25 +207,42 @@ func (u *unpacking) moveShared(ctx context.Context, chunks []dfs.ChunkID) (rest 
 
 // dropPadded takes the records from partial of which the pieces lack only padding.
 func (u *unpacking) dropPadded(ctx context.Context, pieces []repair.Piece, partial map[repair.Record]uint32) error {
-	list, padded := make([]dfs.FileExtent, len(pieces)), repair.Padded{}
+	list := make([]dfs.FileExtent, len(pieces))
 	for i := range pieces {
 		list[i].Extent = pieces[i].Extent
 	}
 	return u.write(func(mover repair.Mover) error {
-		padded.Sift(ctx, mover, list)
-		maps.DeleteFunc(partial, func(r repair.Record, _ uint32) bool { return padded[r] })
+		u.padded.Sift(ctx, mover, list)
+		maps.DeleteFunc(partial, func(r repair.Record, _ uint32) bool { return u.padded[r] })
 		return nil
 	})
 }
 
-// eachRow lists the present rows of the files.
-func (u *unpacking) eachRow(v meta.View, fn func(meta.ExtentRow) error) error {
-	return u.files(v, func(in *row.Inode) error {
-		return v.EachRowOfBody(dfs.Ino(in.BodyOf()), func(r meta.ExtentRow) error {
-			if r.Last != 0 {
-				return nil
+// eachRow lists the present rows of the files. It reads those of many files in one pass.
+func (u *unpacking) eachRow(v meta.View, fn func(*row.Inode, meta.ExtentRow) error) error {
+	var page []*row.Inode
+	read := func() error {
+		files := page
+		page = page[:0]
+		return meta.EachOf(v.Rows.Scan, row.KindExtent, files, (*row.Inode).BodyOf, func(same []*row.Inode, k, stored []byte) (bool, error) {
+			e, err := row.DecodeExtent(row.Number(k, 1), stored)
+			if err != nil {
+				return false, err
 			}
-			return fn(r)
+			return true, fn(same[0], meta.ExtentRow{Body: dfs.Ino(row.Number(k, 0)), Extent: e})
 		})
+	}
+	err := u.files(v, func(in *row.Inode) error {
+		if in.Alloc == 0 {
+			return nil
+		}
+		if page = append(page, in); len(page) < filesAtOnce {
+			return nil
+		}
+		return read()
 	})
+	if err != nil {
+		return err
+	}
+	return read()
 }
