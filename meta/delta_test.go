@@ -153,10 +153,7 @@ func (h *history) checkDiff(top dfs.Ino, from, to uint64) (rows, fullRows int) {
 		return nil
 	})
 	fullRows, rows = rows, 0
-	scout := func(step func() error) (query.Guide, error) {
-		return delta.Hints(v, delta.Key{Top: top, From: from, To: to}, step)
-	}
-	err = query.Changes(v.At(from), v.At(to), query.Difference{Old: &old, New: &now}, scout, func(d query.Difference) error {
+	err = query.Changes(v.At(from), v.At(to), query.Difference{Old: &old, New: &now}, delta.Hints(v, from, to), h.t.Context().Err, func(d query.Difference) error {
 		got = append(got, d)
 		return nil
 	})
@@ -192,9 +189,9 @@ func (h *history) checkDelta(top dfs.Ino, from, to uint64) bool {
 	return guided
 }
 
-// Each snapshot with its delta is each other one, in both directions.
+// Each snapshot with its delta is each other one, in both directions. A restore learns the same from it as from a walk.
 func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
-	guided := 0
+	guided, restores := 0, 0
 	leftOut := []uint64{60, 86, 92, 154, 220, 334} // a name stays, and only one snapshot has its inode
 	for seed := range max(4**keepingSeeds, slices.Max(leftOut)+1) {
 		if seed >= 4**keepingSeeds && !slices.Contains(leftOut, seed) {
@@ -231,12 +228,15 @@ func TestSnapshotWithItsDeltaIsTheOtherOne(t *testing.T) {
 					if h.checkDelta([]dfs.Ino{h.subvolumes.top(to), h.of(dfs.TypeDir)}[step%2], from, to) && from != to {
 						guided++
 					}
+					if step%12 == 0 && h.checkRestore([]dfs.Ino{h.subvolumes.top(from), dfs.RootIno}[step/12%2], from) {
+						restores++
+					}
 				}
 			}
 		})
 	}
-	if guided < 100 {
-		t.Errorf("only %d deltas had a guide", guided)
+	if guided < 100 || restores < 100 {
+		t.Errorf("only %d deltas and %d restores had a guide", guided, restores)
 	}
 }
 

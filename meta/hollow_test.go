@@ -29,7 +29,7 @@ func newPrivateBucket(t *testing.T) *privateBucket {
 	return b
 }
 
-func (b *privateBucket) must(err error) {
+func (b *bench) must(err error) {
 	b.t.Helper()
 	if err != nil {
 		b.t.Fatalf("%v", err)

@@ -508,7 +508,7 @@ func TestCheckOfARestoreNamesAFolderInThePlaceOfAFile(t *testing.T) {
 	s := b.own(&PutSnapshot{Name: "s"}).Token
 	b.do(&Unlink{Parent: dfs.RootIno, Name: "a"})
 	b.do(&Create{Parent: dfs.RootIno, Name: "a", Ino: 17, Mode: dfs.TypeDir | 0o755})
-	if err := query.CheckRestore(b.view(), s, Target{Folder: dfs.RootIno, Top: "/"}, dfs.Time{}, t.Context().Err); !strings.Contains(fmt.Sprint(err), "/a") {
+	if err := query.CheckRestore(b.view(), s, Target{Folder: dfs.RootIno, Top: "/"}, dfs.Time{}, nil, t.Context().Err); !strings.Contains(fmt.Sprint(err), "/a") {
 		t.Errorf("got %v", err)
 	}
 }

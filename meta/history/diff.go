@@ -56,10 +56,7 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		case inNeither:
 			return dfs.ENOENT
 		}
-		scout := func(step func() error) (query.Guide, error) {
-			return delta.Hints(v, delta.Key{Top: now.Ino, From: req.From, To: req.To}, step)
-		}
-		return query.Changes(from, to, query.Difference{Old: old, New: now}, scout, func(d query.Difference) error {
+		return query.Changes(from, to, query.Difference{Old: old, New: now}, delta.Hints(v, req.From, req.To), ctx.Err, func(d query.Difference) error {
 			if d.LeftOut && !req.Plan {
 				unknown.Add(d.Path)
 			}

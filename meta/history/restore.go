@@ -17,6 +17,7 @@ import (
 	"dfs/internal/transfer/staging"
 	"dfs/meta"
 	"dfs/meta/clients/lease"
+	"dfs/meta/history/delta"
 	"dfs/meta/leader"
 	"dfs/meta/query"
 	"dfs/object"
@@ -43,6 +44,7 @@ type snapshotRestore struct {
 	snapshot meta.Snapshot
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
 	pairs    query.Pairs
+	guide    query.Guide      // of the plan
 	packed   map[dfs.Ino]bool // subvolumes that have got extents from before they were subvolumes
 	spared   int              // names that stay, because the snapshot leaves them out
 	kept     int              // those that exist today
@@ -100,6 +102,9 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 	if err := plan.refuseReaders(req); err != nil && !r.resumed {
 		return err
 	}
+	if flushed { // else the recall brings changes that the plan has not seen
+		r.guide = plan.Guide
+	}
 	if err = k.noteRestore(ctx, j.key, req); err == nil && !flushed {
 		err = k.recallWrites(ctx, req.Target)
 	}
@@ -109,7 +114,9 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 		}
 	}
 	if err == nil {
-		err = k.group.ReadLong(ctx, func(v meta.View) error { return query.CheckRestore(v, req.From, r.place, began, ctx.Err) })
+		err = k.group.ReadLong(ctx, func(v meta.View) error {
+			return query.CheckRestore(v, req.From, r.place, began, delta.Hints(v, req.From, 0), ctx.Err)
+		})
 	}
 	if err == nil && k.purges.Load() != purges {
 		err = k.checkNoPurge(ctx, req.From, r.place, plan.Purged)
@@ -201,19 +208,25 @@ func orAbsent(err error) error {
 
 // find looks names up in a folder of today, and compares them with the old ones.
 func (r *snapshotRestore) find(folder dfs.Ino, page []namePair) error {
-	read, bytes := r.k.group.Read, uint64(0)
+	read, bytes, olds := r.k.group.Read, uint64(0), make([]dfs.Ino, len(page))
 	for i := range page {
+		olds[i] = page[i].old.Ino
 		if bytes += page[i].old.Alloc; bytes > recoverBrief {
 			read = r.k.group.ReadLong
 		}
 	}
 	return read(r.ctx, func(v meta.View) (err error) {
+		v = v.Cached()
+		then := v.At(r.snapshot.Number).Cached()
+		if err := then.ReadInodesAhead(olds); err != nil {
+			return err
+		}
 		for i := range page {
 			p := &page[i]
 			if p.now, err = v.Lookup(unchecked, folder, p.name); err != nil && !errors.Is(err, dfs.ENOENT) {
 				return err
 			}
-			if err = r.compare(v, p); err != nil {
+			if err = r.compare(then, v, p); err != nil {
 				return err
 			}
 			if p.hides, err = hiddenBy(v, folder, p); err != nil {
@@ -242,8 +255,7 @@ func hiddenBy(v meta.View, folder dfs.Ino, p *namePair) (string, error) {
 }
 
 // compare finds out whether a name differs, and what its copy needs.
-func (r *snapshotRestore) compare(v meta.View, p *namePair) (err error) {
-	then := v.At(r.snapshot.Number)
+func (r *snapshotRestore) compare(then, v meta.View, p *namePair) (err error) {
 	if leftOut, err := then.LeavesOut(&p.now); err != nil || leftOut {
 		p.old, p.same = dfs.Attr{}, true
 		return err
@@ -265,8 +277,10 @@ func (r *snapshotRestore) compare(v meta.View, p *namePair) (err error) {
 	return err
 }
 
-// pages calls fn for pages of names: first those that only the folder of today has, then those of the old folder.
+// pages calls fn for pages of names: first those that only the folder of today has, then those of the old folder. It
+// leaves out the names that the guide passes over, and counts them as unchanged.
 func (r *snapshotRestore) pages(dir *namePair, fn func([]namePair) error) error {
+	var names, folders uint64 // of the old folder
 	for _, today := range []bool{true, false} {
 		for cookie, end := uint64(0), !today && !dir.old.IsDir(); !end; {
 			var page []namePair
@@ -276,6 +290,7 @@ func (r *snapshotRestore) pages(dir *namePair, fn func([]namePair) error) error 
 				return err
 			})
 			if err == nil && !today {
+				names, folders = names+uint64(len(page)), folders+foldersIn(page)
 				err = r.find(dir.now.Ino, page)
 			}
 			if err == nil {
@@ -286,19 +301,43 @@ func (r *snapshotRestore) pages(dir *namePair, fn func([]namePair) error) error 
 			}
 		}
 	}
-	return nil
+	if !r.guide.Knows(&dir.old, &dir.now) {
+		return nil
+	}
+	return r.k.group.ReadLong(r.ctx, func(v meta.View) error {
+		skipped, err := r.guide.Skips(v.At(r.snapshot.Number), &dir.old, names, folders, r.ctx.Err)
+		r.progress.Unchanged += skipped
+		return err
+	})
+}
+
+func foldersIn(page []namePair) (n uint64) {
+	for i := range page {
+		if page[i].old.IsDir() {
+			n++
+		}
+	}
+	return n
 }
 
 func (r *snapshotRestore) page(v meta.View, dir *namePair, today bool, cookie uint64) (page []namePair, next uint64, end bool, err error) {
 	if _, err := v.Snapshot(r.snapshot.Number); err != nil {
 		return nil, 0, false, err // its rows may be gone, and names of today would seem new
 	}
-	old := v.At(r.snapshot.Number)
+	v = v.Cached()
+	old := v.At(r.snapshot.Number).Cached()
 	listed, folder := old, dir.old.Ino
 	if today {
 		listed, folder = v, dir.now.Ino
 	}
-	list, err := listed.ReadDir(unchecked, folder, cookie, recoverPage, true)
+	var list meta.Listing
+	if r.guide.Knows(&dir.old, &dir.now) {
+		if _, err = listed.ExistingInode(folder); err == nil { // a program may have removed it
+			list, err = r.guide.ReadDir(listed, folder, cookie, recoverPage)
+		}
+	} else if err = listed.ReadDirAhead(folder, cookie, recoverPage); err == nil {
+		list, err = listed.ReadDir(unchecked, folder, cookie, recoverPage, true)
+	}
 	for _, e := range list.Entries {
 		if next = e.Cookie; !today {
 			page = append(page, namePair{name: e.Name, old: e.Attr})

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/internal/base/subtree"
 	"dfs/meta"
+	"dfs/meta/history/delta"
 	"dfs/meta/history/exposure"
 	"dfs/meta/history/exposure/ways"
 	"dfs/meta/jobs/claims"
@@ -108,13 +109,13 @@ func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *admin
 	err = k.group.ReadLong(ctx, func(v meta.View) error {
 		place, err := PlaceOf(v, target)
 		if err == nil {
-			plan.Plan, err = query.PlanRestore(v, snapshot, place)
+			plan.Plan, err = query.PlanRestore(v, snapshot, place, delta.Hints(v, snapshot, 0), ctx.Err)
 		}
 		if err != nil {
 			return err
 		}
 		if old, absent := v.Then(snapshot, place); absent == nil {
-			if plan.witness, err = Witness(ctx, v, snapshot, place); err != nil {
+			if plan.witness, err = Witness(ctx, v, snapshot, place, plan.Guide); err != nil {
 				return err
 			}
 			if err := query.CheckNoneGone(v, old.Ino, snapshot, k.term.Gone()); errors.Is(err, query.ErrGone) {
@@ -181,7 +182,7 @@ func (k *Keeper) judgeSource(v meta.View, snapshot uint64, top dfs.Ino, plan *re
 func (k *Keeper) checkNoPurge(ctx context.Context, snapshot uint64, place meta.Target, named int) error {
 	var plan query.Plan
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
-		plan, err = query.PlanRestore(v, snapshot, place)
+		plan, err = query.PlanRestore(v, snapshot, place, delta.Hints(v, snapshot, 0), ctx.Err)
 		return err
 	})
 	if err == nil && plan.Purged > named {

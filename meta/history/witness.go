@@ -18,8 +18,8 @@ import (
 	"dfs/rpc"
 )
 
-// Witness looks for a new reader of the files that a target had in a snapshot: see package exposure.
-func Witness(ctx context.Context, v meta.View, snapshot uint64, place meta.Target) (*exposure.Witness, error) {
+// Witness looks for a new reader of the files that a target had in a snapshot: see package exposure. The guide may be nil.
+func Witness(ctx context.Context, v meta.View, snapshot uint64, place meta.Target, guide query.Guide) (*exposure.Witness, error) {
 	s, err := v.Snapshot(snapshot)
 	if err != nil {
 		return nil, err
@@ -28,7 +28,7 @@ func Witness(ctx context.Context, v meta.View, snapshot uint64, place meta.Targe
 	if err != nil {
 		return nil, err
 	}
-	return query.Witness(v, snapshot, place, exposure.AudienceOf(list), ctx.Err)
+	return query.Witness(v, snapshot, place, exposure.AudienceOf(list), guide, ctx.Err)
 }
 
 // Ways lists the ways of a folder for a command that looks for a witness by itself. A limited certificate learns only of those

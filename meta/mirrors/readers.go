@@ -228,7 +228,7 @@ func (l *Leader) refuseReaders(ctx context.Context, c *mirrorpb.Copy, req *mirro
 		if err != nil {
 			return err
 		}
-		w, err := history.Witness(ctx, v, req.Snapshot, place)
+		w, err := history.Witness(ctx, v, req.Snapshot, place, nil)
 		if w != nil {
 			return refusef("%s", w.Refusal())
 		}

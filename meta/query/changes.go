@@ -1,89 +1,68 @@
 package query
 
 import (
+	"cmp"
 	"errors"
 
 	"dfs"
 	"dfs/meta"
-	"dfs/meta/row"
 )
 
-// A walk costs as much as the tree, and a guide as much as the changes of the whole subvolume. Either can be far cheaper. So the
-// walk begins, and now and then spends as much on a guide as it has cost itself.
+// A walk costs as much as the tree, and a guide as much as the changes of the whole subvolume. Either can be far cheaper. So a
+// guide may follow as many changes as the tree has names, which are counted only as far as that needs.
 
-// Guide has, by folder, the sorted hashes of the names that may differ or lead to a difference.
-type Guide = map[dfs.Ino][]uint64
+// Scout makes the guide for a folder, or returns nil if there can be none. It calls step for each change that it follows, and
+// fails with it.
+type Scout func(top dfs.Ino, step func() error) (Guide, error)
 
 // guideSteps is what a guide may cost in any case.
 const guideSteps = 256
 
 var (
 	errCostly   = errors.New("query: the guide costs more than the walk")
-	errOtherWay = errors.New("query: the comparison goes on with or without a guide")
+	errUnguided = errors.New("query: the result depends on names that the guide passes over")
 )
 
-// Changes is Compare for the names that differ or are left out, in the same order. scout returns nil if there can be no guide.
-// It calls step for each change that it follows, and fails with it.
-func Changes(from, to meta.View, top Difference, scout func(step func() error) (Guide, error), fn func(Difference) error) error {
-	var guide Guide
-	reported, names, due := 0, 0, 1
-	if !top.folders() || top.Old.Ino != top.New.Ino {
-		due = 0
+// guide returns nil if the comparison has to meet all names. The scout may be nil.
+func (scout Scout) guide(from meta.View, top *Difference, stop func() error) (Guide, error) {
+	if scout == nil || !top.folders() || top.Old.Ino != top.New.Ino || top.New.Nlink == 0 {
+		return nil, nil
 	}
-	for {
-		met, p := 0, &Pairs{guide: guide}
-		guide = nil
-		err := p.compare(from, to, top, func(d Difference, same bool) (err error) {
-			if !same || d.LeftOut {
-				if met++; met > reported { // else an earlier pass has
-					reported, err = met, fn(d)
-				}
+	tree, steps := nameCount{v: from, todo: []dfs.Ino{top.Old.Ino}}, uint64(0)
+	guide, err := scout(top.Old.Ino, func() error {
+		for steps++; steps > guideSteps+tree.names; {
+			if more, err := tree.next(); err != nil || !more {
+				return cmp.Or(err, errCostly)
 			}
-			if names++; err != nil || names != due {
-				return err
-			}
-			steps := 0
-			guide, err = scout(func() error {
-				if steps++; steps > guideSteps+names {
-					return errCostly
-				}
-				return nil
-			})
-			if errors.Is(err, errCostly) {
-				due, err = 4*max(due, guideSteps), nil
-			} else if guide != nil {
-				err = errOtherWay
-			}
-			return err
-		})
-		if !errors.Is(err, errOtherWay) {
-			return err
 		}
+		return stop()
+	})
+	if errors.Is(err, errCostly) {
+		return nil, nil
 	}
+	return guide, err
 }
 
-// guides reports whether the guide knows what differs in two folders.
-func (p *Pairs) guides(d *Difference) bool {
-	return p.guide != nil && d.folders() && d.Old.Ino == d.New.Ino
-}
-
-// eachGuided is eachEntry for the names of the guide.
-func (p *Pairs) eachGuided(v meta.View, dir *dfs.Attr, fn func(*dfs.Entry) error) error {
-	for _, hash := range p.guide[dir.Ino] {
-		b, err := v.Rows.Get(row.Key2(row.KindDentry, uint64(dir.Ino), hash))
-		var names []row.Dentry
-		if b != nil {
-			names, err = row.DecodeDentries(b)
-		}
-		for i := 0; err == nil && i < len(names); i++ {
-			var in *row.Inode
-			if in, err = v.InodeRow(names[i].Ino); err == nil && in != nil {
-				err = fn(&dfs.Entry{Name: names[i].Name, Attr: v.AttrOf(in)})
-			}
-		}
-		if err != nil {
-			return err
-		}
+// Changes is Compare for the names that differ or are left out, in the same order. It ends when stop fails.
+func Changes(from, to meta.View, top Difference, scout Scout, stop func() error, fn func(Difference) error) error {
+	guide, err := scout.guide(from, &top, stop)
+	if err != nil {
+		return err
 	}
-	return nil
+	met, reported := 0, 0
+	report := func(d Difference, same bool) error {
+		if same && !d.LeftOut {
+			return stop()
+		}
+		if met++; met <= reported { // the guided pass has
+			return nil
+		}
+		reported = met
+		return cmp.Or(fn(d), stop())
+	}
+	if err := guide.compare(from, to, top, report); !errors.Is(err, errUnguided) {
+		return err
+	}
+	met = 0
+	return Compare(from, to, top, report)
 }

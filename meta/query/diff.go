@@ -123,7 +123,12 @@ func Diff(from, to meta.View, top Difference, fn func(Difference) error) error {
 
 // Compare is Diff for all names.
 func Compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
-	return new(Pairs).compare(from, to, top, fn)
+	return Guide(nil).compare(from, to, top, fn)
+}
+
+// compare is Compare for the names to which the guide leads. It may fail with errUnguided.
+func (g Guide) compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
+	return (&Pairs{guide: g}).compare(from.Cached(), to.Cached(), top, fn)
 }
 
 func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference, same bool) error) error {
@@ -157,11 +162,8 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 	if top.folders() {
 		top.subvolume = top.New.Area
 	}
-	each := eachEntry
-	if p.guides(&top) {
-		each = p.eachGuided
-	}
-	err = each(from, top.Old, func(e *dfs.Entry) error {
+	old, now := side{from, top.Old}, side{to, top.New}
+	err = p.guide.eachEntry(old, now, func(e *dfs.Entry) error {
 		now, err := entry(to, top.New, e.Name)
 		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut {
@@ -169,7 +171,7 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 		}
 		return p.compare(from, to, Difference{Path: path.Join(top.Path, e.Name), Old: &e.Attr, New: now, subvolume: top.subvolume, LeftOut: leftOut}, fn)
 	})
-	if err == nil && from.Scope != nil && !p.guides(&top) && top.Old != nil && top.Old.IsDir() {
+	if err == nil && from.Scope != nil && !p.guide.Knows(top.Old, top.New) && old.isFolder() {
 		err = eachAbsent(from, top.Old.Ino, func(e row.Dentry, purged bool) error {
 			if purged {
 				return nil
@@ -183,7 +185,7 @@ func (p *Pairs) compare(from, to meta.View, top Difference, fn func(d Difference
 	if err != nil {
 		return err
 	}
-	return each(to, top.New, func(e *dfs.Entry) error {
+	return p.guide.eachEntry(now, old, func(e *dfs.Entry) error {
 		old, err := entry(from, top.Old, e.Name)
 		leftOut := errors.Is(err, meta.ErrLeftOut)
 		if err != nil && !leftOut || old != nil {
@@ -220,10 +222,33 @@ func entry(v meta.View, dir *dfs.Attr, name string) (*dfs.Attr, error) {
 	return &a, err
 }
 
-// eachEntry calls fn for the entries of what may be a folder, until fn fails.
-func eachEntry(v meta.View, dir *dfs.Attr, fn func(*dfs.Entry) error) error {
-	for cookie, end := uint64(0), dir == nil || !dir.IsDir(); !end; {
-		l, err := v.ReadDir(dfs.Cred{Checked: true}, dir.Ino, cookie, diffPage, true)
+// side is what one of two views has at a path; dir may be nil, or no folder.
+type side struct {
+	v   meta.View
+	dir *dfs.Attr
+}
+
+func (s side) isFolder() bool { return s.dir != nil && s.dir.IsDir() }
+
+// eachEntry calls fn for those entries of one side that may differ from the other, until fn fails. It prepares the other side for
+// lookups of these names: both have the same order.
+func (g Guide) eachEntry(listed, other side, fn func(*dfs.Entry) error) error {
+	page := func(cookie uint64) (meta.Listing, error) {
+		if g.Knows(listed.dir, other.dir) {
+			return g.ReadDir(listed.v, listed.dir.Ino, cookie, diffPage)
+		}
+		for _, s := range []side{listed, other} {
+			if !s.isFolder() {
+				continue
+			}
+			if err := s.v.ReadDirAhead(s.dir.Ino, cookie, diffPage); err != nil {
+				return meta.Listing{}, err
+			}
+		}
+		return listed.v.ReadDir(dfs.Cred{Checked: true}, listed.dir.Ino, cookie, diffPage, true)
+	}
+	for cookie, end := uint64(0), !listed.isFolder(); !end; {
+		l, err := page(cookie)
 		for i := 0; err == nil && i < len(l.Entries); i++ {
 			cookie, err = l.Entries[i].Cookie, fn(&l.Entries[i])
 		}

@@ -29,7 +29,7 @@ func (p *Pairs) Match(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 		}
 		if p.guide != nil && old.Nlink > 1 { // the result depends on its other names, which the guide may pass over
 			if is, err := to.InodeRow(old.Ino); is != nil || err != nil {
-				return false, cmp.Or(err, errOtherWay)
+				return false, cmp.Or(err, errUnguided)
 			}
 		}
 	}

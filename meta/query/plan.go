@@ -2,6 +2,7 @@ package query
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -24,6 +25,7 @@ type Plan struct {
 	Missed uint64                   // names for which the restore will fail
 	Purged int                      // files of the snapshot that a purge has taken
 	Only   string                   // a file that the restore would remove for its old name, which is purged
+	Guide  Guide                    // leads to all that the restore has to look at; nil: it must meet each name
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -32,6 +34,7 @@ const notesMax = 20
 // planner finds a Plan.
 type planner struct {
 	then, now  meta.View
+	guide      Guide
 	top        string
 	rules      dfs.Rules
 	growth     meta.Growth
@@ -72,9 +75,10 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 	return l
 }
 
-// PlanRestore plans to make a target as it was in a snapshot.
-func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
-	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: meta.Growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, boundaries: map[string]dfs.Ino{}}
+// PlanRestore plans to make a target as it was in a snapshot. The scout only saves work, and may be nil. It ends when stop fails.
+func PlanRestore(v meta.View, snapshot uint64, at meta.Target, scout Scout, stop func() error) (Plan, error) {
+	v = v.Cached()
+	p := &planner{then: v.At(snapshot).Cached(), now: v, top: path.Join(at.Top, at.Below), growth: meta.Growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, boundaries: map[string]dfs.Ino{}}
 	p.purged, p.removed, p.kept = map[dfs.Ino]bool{}, map[dfs.Ino]string{}, map[dfs.Ino]uint32{}
 	cl, err := v.ClusterRow()
 	if p.level = cl.Level; err != nil {
@@ -88,7 +92,13 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 		err = p.noteAside()
 	}
 	if err == nil {
-		err = Compare(p.then, v, top, p.add)
+		p.guide, err = scout.guide(p.then, &top, stop)
+	}
+	if err == nil {
+		err = p.guide.compare(p.then, v, top, func(d Difference, same bool) error { return cmp.Or(p.add(d, same), stop()) })
+	}
+	if errors.Is(err, errUnguided) {
+		return PlanRestore(v, snapshot, at, nil, stop)
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
 		if l := p.gone[ino]; l.replaced && l.seen+p.kept[ino] < l.of {
@@ -117,7 +127,7 @@ func PlanRestore(v meta.View, snapshot uint64, at meta.Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Purged: len(p.purged)}
+	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Purged: len(p.purged), Guide: p.guide}
 	if err == nil && len(p.purged) > 0 {
 		plan.Only, err = p.onlyCopy()
 	}
@@ -306,10 +316,10 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 		return nil
 	}
-	if err := p.noteSurprises(d, same, name); err != nil {
+	if err := cmp.Or(p.checkGuide(d), p.noteSurprises(d, same, name)); err != nil {
 		return err
 	}
-	if d.Old != nil && d.Old.IsDir() {
+	if d.Old != nil && d.Old.IsDir() && p.guide == nil { // a snapshot with purged names gets no guide
 		err := eachAbsent(p.then, d.Old.Ino, func(e row.Dentry, purged bool) error {
 			now, err := entry(p.now, d.New, e.Name)
 			if purged && now == nil {
@@ -379,6 +389,26 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	return p.growth.Move(p.now, from, to)
+}
+
+// checkGuide fails if the guide may pass over other names of a file whose name differs. It leads to all names of a changed file.
+// But if a folder is renamed, its files do not change, and what becomes of their names there depends on their hard links.
+func (p *planner) checkGuide(d Difference) error {
+	if p.guide == nil || d.Old != nil && d.New != nil && d.Old.Ino == d.New.Ino {
+		return nil
+	}
+	for _, s := range []struct {
+		file  *dfs.Attr
+		other meta.View
+	}{{d.Old, p.now}, {d.New, p.then}} {
+		if s.file == nil || s.file.IsDir() || s.file.Nlink == 1 {
+			continue
+		}
+		if twin, err := s.other.InodeRow(s.file.Ino); err != nil || twin != nil && twin.Change == s.file.Change {
+			return cmp.Or(err, errUnguided)
+		}
+	}
+	return nil
 }
 
 // staysAsVersion reports whether a file that loses its name goes on counting for quotas.

@@ -105,7 +105,7 @@ func (d *Difference) missed(today meta.View, snapshot uint64) bool {
 
 // CheckRestore compares a target with its snapshot after a restore, and fails with a *omission.Report. What has changed since the
 // restore began may be the work of programs, so it only has to exist, and to have the old size if it has the old mtime.
-func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, stop func() error) error {
+func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, scout Scout, stop func() error) error {
 	old, oldErr := v.Then(snapshot, at)
 	now, err := v.Walk(dfs.RootIno, at.Path())
 	aside, asideErr := changedAside(v, snapshot, at.Path())
@@ -116,7 +116,7 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 	if aside != "" {
 		left.Add(aside + " (the S3 object of this name)")
 	}
-	err = Compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
+	err = Changes(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, scout, stop, func(d Difference) error {
 		switch {
 		case d.relinked && d.Old.Nlink > 1:
 			left.Add(d.Path + " (a copy, not a hard link)")
@@ -124,7 +124,7 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 			left.Add(d.Path + " (a hard link, not a separate file)")
 		case d.missed(v, snapshot):
 			left.Add(d.Path)
-		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
+		case d.LeftOut, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
 		case d.New == nil, d.Old != nil && d.Old.IsDir() != d.New.IsDir(): // also if it has the name of an old file
 			left.Add(d.Path)
 		case d.Old != nil && !d.folders() && d.Old.Mtime == d.New.Mtime && d.Old.Mode == d.New.Mode: // its bytes may just be moving
@@ -134,7 +134,7 @@ func CheckRestore(v meta.View, snapshot uint64, at meta.Target, began dfs.Time, 
 		case d.New.Ctime.Compare(began) < 0:
 			left.Add(d.Path)
 		}
-		return stop()
+		return nil
 	})
 	if err == nil && left.Count > 0 {
 		err = fmt.Errorf("these names are not as they were: %w", &left)

@@ -12,13 +12,14 @@ import (
 )
 
 // Witness looks for somebody who would get a file if a target became as it was in a snapshot. It returns nil if there is nobody.
-func Witness(v meta.View, snapshot uint64, at meta.Target, a *exposure.Audience, stop func() error) (*exposure.Witness, error) {
+// The guide is that of the restore's plan, or nil: a file that it passes over stays as it is, so nobody gets it.
+func Witness(v meta.View, snapshot uint64, at meta.Target, a *exposure.Audience, guide Guide, stop func() error) (*exposure.Witness, error) {
 	old, err := v.Then(snapshot, at)
 	if err != nil {
 		return nil, err
 	}
 	now, _ := v.Walk(at.Folder, at.Below) // it may be missing
-	w := &witnessWalk{then: v.At(snapshot), now: v, stop: stop}
+	w := &witnessWalk{then: v.At(snapshot).Cached(), now: v.Cached(), guide: guide, stop: stop}
 	c, err := w.parentOf(at, &old)
 	if err != nil {
 		return nil, err
@@ -31,6 +32,7 @@ func Witness(v meta.View, snapshot uint64, at meta.Target, a *exposure.Audience,
 
 type witnessWalk struct {
 	then, now meta.View
+	guide     Guide
 	search    *exposure.Search
 	stop      func() error
 }
@@ -108,7 +110,7 @@ func (w *witnessWalk) folder(old, now *dfs.Attr) (found *exposure.Witness, _ err
 	if now != nil && !now.IsDir() {
 		now = nil
 	}
-	err := eachEntry(w.then, old, func(e *dfs.Entry) error {
+	err := w.guide.eachEntry(side{w.then, old}, side{w.now, now}, func(e *dfs.Entry) error {
 		today, err := entry(w.now, now, e.Name)
 		if err = cmp.Or(meta.FailureOf(err), w.stop()); err != nil {
 			return err

@@ -16,6 +16,9 @@ import (
 // hintsMax bounds the backlinks that a Pair keeps in memory, at about 50 bytes each.
 const hintsMax = 1 << 21
 
+// inodesAtOnce is how many changed inodes a scout reads together.
+const inodesAtOnce = 1024
+
 // errUnguided says that the walk must look at every name.
 var errUnguided = errors.New("delta: the hints do not cover the change")
 
@@ -27,16 +30,17 @@ type scout struct {
 	*Pair
 	now, from, to, older, newer meta.View
 
-	mayCross bool // see query.MayHaveCrossings
-	marked   map[row.Backlink]bool
-	reached  map[dfs.Ino]bool // folders to which the marks lead
-	gained   map[dfs.Ino]int  // names, less the lost ones, in the rows of a folder that the older snapshot has
+	crossings bool // see query.MayHaveCrossings
+	mayCross  bool // likewise, and a snapshot may lack such a file
+	marked    map[row.Backlink]bool
+	reached   map[dfs.Ino]bool // folders to which the marks lead
+	gained    map[dfs.Ino]int  // names, less the lost ones, in the rows of a folder that the older snapshot has
 }
 
-// newGuide returns nil if there can be none.
-func (p *Pair) newGuide(now meta.View) (guide, error) {
-	s := &scout{Pair: p, now: now, from: now.At(p.From), to: now.At(p.To), marked: map[row.Backlink]bool{}, reached: map[dfs.Ino]bool{p.Top: true}, gained: map[dfs.Ino]int{}}
-	if s.older, s.newer = s.from, s.to; p.From > p.To {
+// newGuide returns nil if there can be none. to is the view of p.To.
+func (p *Pair) newGuide(now, to meta.View) (guide, error) {
+	s := &scout{Pair: p, now: now, from: now.At(p.From).Cached(), to: to.Cached(), marked: map[row.Backlink]bool{}, reached: map[dfs.Ino]bool{p.Top: true}, gained: map[dfs.Ino]int{}}
+	if s.older, s.newer = s.from, s.to; p.From > to.SnapshotNumber {
 		s.older, s.newer = s.to, s.from
 	}
 	if err := s.run(); errors.Is(err, errUnguided) {
@@ -51,36 +55,69 @@ func (p *Pair) newGuide(now meta.View) (guide, error) {
 	return g, nil
 }
 
-func (s *scout) run() error {
+func (s *scout) run() (err error) {
+	if s.crossings, err = query.MayHaveCrossings(s.now); err != nil {
+		return err
+	}
+	s.mayCross = s.crossings && (s.from.Scope != nil || s.to.Scope != nil)
+	sameScope := s.from.Scope != nil && s.to.Scope != nil && s.from.Scope.Area == s.to.Scope.Area
+	if s.mayCross && !sameScope {
+		return errUnguided // one may lack a hard link that has not changed
+	}
 	lists, err := s.indexes()
-	if err == nil && (s.from.Scope != nil || s.to.Scope != nil) {
-		s.mayCross, err = query.MayHaveCrossings(s.now)
-		sameScope := s.from.Scope != nil && s.to.Scope != nil && s.from.Scope.Area == s.to.Scope.Area
-		if s.mayCross && !sameScope {
-			err = errUnguided // one may lack a hard link that has not changed
-		}
+	if err == nil {
+		err = s.eachOldRow(lists, row.KindDentry, s.oldNames)
+	}
+	if err == nil {
+		err = s.oldInodes(lists)
+	}
+	if err == nil && s.To == 0 {
+		err = s.ownSchedules()
 	}
 	if err != nil {
 		return err
 	}
-	for _, step := range []struct {
-		kind byte
-		fn   func(k []byte) error
-	}{{row.KindDentry, s.oldNames}, {row.KindInode, s.oldInode}} {
-		for _, list := range lists {
-			err := s.now.Rows.Scan(slices.Concat(list, row.Key0(step.kind)), slices.Concat(list, row.Key0(step.kind+1)), func(k, b []byte) (bool, error) {
-				born, err := row.DecodeNumber("old index", b)
-				if err == nil && born < s.older.SnapshotNumber {
-					err = step.fn(k[len(list):])
-				}
-				return true, cmp.Or(err, s.stop())
-			})
-			if err != nil {
-				return err
+	return s.leftOut()
+}
+
+// eachOldRow calls fn with the keys of the older snapshot's rows of a kind that some indexes list.
+func (s *scout) eachOldRow(lists [][]byte, kind byte, fn func(k []byte) error) error {
+	for _, list := range lists {
+		err := s.now.Rows.Scan(slices.Concat(list, row.Key0(kind)), slices.Concat(list, row.Key0(kind+1)), func(k, b []byte) (bool, error) {
+			born, err := row.DecodeNumber("old index", b)
+			if err == nil && born < s.older.SnapshotNumber {
+				err = fn(k[len(list):])
 			}
+			return true, cmp.Or(err, s.stop())
+		})
+		if err != nil {
+			return err
 		}
 	}
-	return s.leftOut()
+	return nil
+}
+
+// oldInodes follows the changed inodes, a page at a time.
+func (s *scout) oldInodes(lists [][]byte) error {
+	var page []dfs.Ino
+	follow := func() error {
+		err := cmp.Or(s.from.ReadInodesAhead(page), s.to.ReadInodesAhead(page))
+		for i := 0; err == nil && i < len(page); i++ {
+			err = s.oldInode(page[i])
+		}
+		page = page[:0]
+		return err
+	}
+	err := s.eachOldRow(lists, row.KindInode, func(k []byte) error {
+		if page = append(page, dfs.Ino(row.Number(k, 0))); len(page) < inodesAtOnce {
+			return nil
+		}
+		return follow()
+	})
+	if err != nil {
+		return err
+	}
+	return follow()
 }
 
 // indexes returns the first bytes of the keys of those old rows that were replaced between the snapshots. It passes over the
@@ -113,7 +150,7 @@ func (s *scout) concerns(snapshot uint64, top *row.Inode) (bool, error) {
 	if err != nil {
 		return true, err
 	}
-	if other.Area == 0 || top.Area == 0 || other.Area == top.Area {
+	if other.Area == 0 || top.Area == 0 || other.Area == top.Area || s.crossings {
 		return true, nil
 	}
 	for _, subvolume := range []dfs.Ino{other.Area, top.Area} {
@@ -142,8 +179,7 @@ func (s *scout) oldNames(k []byte) error {
 }
 
 // oldInode follows a changed inode. One that only a single snapshot has is found by its folder.
-func (s *scout) oldInode(k []byte) error {
-	ino := dfs.Ino(row.Number(k, 0))
+func (s *scout) oldInode(ino dfs.Ino) error {
 	in, err := s.to.InodeRow(ino)
 	was, wasErr := s.from.InodeRow(ino)
 	if err = cmp.Or(err, wasErr); err != nil || in == nil && was == nil {
@@ -153,7 +189,7 @@ func (s *scout) oldInode(k []byte) error {
 	}
 	if in.IsDir() {
 		gain := int(in.Size) - int(was.Size)
-		if s.From > s.To {
+		if s.From > s.to.SnapshotNumber {
 			gain = -gain
 		}
 		if err := s.newNames(in, gain-s.gained[ino]); err != nil {
@@ -244,6 +280,17 @@ func (s *scout) leftOut() error {
 				return errUnguided
 			}
 			err = s.reachSubvolume(subvolume.Area)
+		}
+	}
+	return err
+}
+
+// ownSchedules marks the subvolumes that have a schedule of their own. The plan of a restore names them, changed or not.
+func (s *scout) ownSchedules() error {
+	list, err := s.now.Schedules(0, math.MaxInt)
+	for i := 0; err == nil && i < len(list); i++ {
+		if list[i].Own {
+			err = s.reachSubvolume(list[i].Area)
 		}
 	}
 	return err

@@ -9,21 +9,38 @@ import (
 	"dfs/meta/query"
 )
 
-// Hints returns a guide for a caller with its own idea of a difference: it leads to each inode that has changed in any way. It is
-// nil if there can be none, or if a snapshot may leave out names, since only a full walk meets all of those.
-func Hints(now meta.View, k Key, stop func() error) (query.Guide, error) {
-	if indexed, err := k.indexedFrom(now); err != nil || indexed == 0 || min(k.From, k.To) < indexed {
-		return nil, err
-	}
-	for _, v := range []meta.View{now.At(k.From), now.At(k.To)} {
-		if whole, err := isWhole(now, v); err != nil || !whole {
+// Hints returns a scout for a caller with its own idea of a difference: its guide leads to each inode that has changed in any way
+// between two snapshots, or with to 0 until the present. There is no guide if a snapshot may leave out names or has purged
+// ones, since only a full walk meets all of those.
+func Hints(now meta.View, from, to uint64) query.Scout {
+	return func(top dfs.Ino, step func() error) (query.Guide, error) {
+		k := Key{Top: top, From: from, To: to}
+		if indexed, err := k.indexedFrom(now); err != nil || indexed == 0 || from < indexed || k.older() < indexed {
 			return nil, err
 		}
+		target, err := now.AsSnapshot()
+		if to != 0 {
+			target = now.At(to)
+		} else if open, failure := now.OpenSubvolumes(); failure != nil || len(open) > 0 {
+			return nil, failure // the subvolumes within it may not know yet that they are
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range []meta.View{now.At(from), target} {
+			if whole, err := isWhole(now, v); err != nil || !whole {
+				return nil, err
+			}
+		}
+		p := New(k, step)
+		p.anyChange = true
+		g, err := p.newGuide(now, target)
+		return query.Guide(g), err
 	}
-	p := New(k, stop)
-	p.anyChange = true
-	return p.newGuide(now)
 }
+
+// older returns the first of the snapshots.
+func (k Key) older() uint64 { return min(cmp.Or(k.From, k.To), cmp.Or(k.To, k.From)) }
 
 // indexedFrom returns the first snapshot from which on the index of old rows has each change; 0: none. A purge drops rows of
 // the index, which matters only if one of the two snapshots had the file.
@@ -39,7 +56,7 @@ func (k Key) indexedFrom(now meta.View) (uint64, error) {
 			break
 		}
 		err = now.EachEntry(meta.PurgedTable, 0, func(e meta.Entry) (bool, error) {
-			if e.Revision <= max(first, min(cmp.Or(k.From, k.To), k.To)) {
+			if e.Revision <= max(first, k.older()) {
 				return true, nil
 			}
 			had, err := now.Covers(&s, dfs.Ino(e.Key))

@@ -23,11 +23,7 @@ type named struct {
 
 // namesAt reads one row of names.
 func namesAt(v meta.View, at row.Backlink) ([]row.Dentry, error) {
-	b, err := v.Rows.Get(row.Key2(row.KindDentry, uint64(at.Folder), at.Hash))
-	if b == nil {
-		return nil, err
-	}
-	return row.DecodeDentries(b)
+	return v.NamesAt(at.Folder, at.Hash)
 }
 
 // eachName calls fn for all names of a folder, until it fails.

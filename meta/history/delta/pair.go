@@ -14,7 +14,7 @@ import (
 // Key names a delta.
 type Key struct {
 	Top      dfs.Ino
-	From, To uint64 // snapshots. From may be 0, or the newer one
+	From, To uint64 // snapshots. From may be 0, or the newer one. For Hints, To may be 0: the present
 }
 
 // Pair has what the pages of one delta share. It only saves work, so another Pair can go on at the same cursor. One goroutine at a
@@ -73,7 +73,7 @@ func (p *Pair) Page(now meta.View, who Caller, req *mirrorpb.DeltaRequest, limit
 	}
 	if w.based = top.was != nil; !p.scouted || p.indexed != indexed {
 		if p.guide = nil; w.based && indexed != 0 && min(p.From, p.To) >= indexed {
-			if p.guide, err = p.newGuide(now); err != nil {
+			if p.guide, err = p.newGuide(now, now.At(p.To)); err != nil {
 				return nil, err
 			}
 		}
