@@ -114,7 +114,7 @@ func (f *follower) apply(e client.Event) {
 	case e.Type != dfs.TypeDir:
 	case e.Kind == client.Rescan, e.MovedIn, e.Kind == client.Moved && f.folders[e.Ino] == nil: // the last has dodged a listing
 		if f.forget(e.Ino); e.Gap {
-			f.gaps++
+			f.picture, f.gaps = newPicture(), f.gaps+1
 		}
 		f.unlisted, f.exact = append(f.unlisted, e.Ino), false
 	case e.Kind == client.Created && (f.exact || f.folders[e.Ino] == nil):

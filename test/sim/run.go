@@ -324,6 +324,9 @@ func (r *run) end(rng *rand.Rand) {
 		}
 	}
 	r.chores.Wait()
+	if r.shuffles {
+		c.until("end of the shuffler's snapshots", healTimeout, askEvery, r.removeSnapshots)
+	}
 	r.checkFollowers() // before the power goes, after which they would list everything anew
 	if !r.failed() && len(r.model.thieves()) > 0 {
 		time.Sleep(2 * c.ttl) // clients that have lost their session notice it

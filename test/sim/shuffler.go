@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -107,4 +109,16 @@ func (k *shuffler) order(ctx context.Context, a adminpb.AdminClient, job *adminp
 		}
 	}
 	return err
+}
+
+// removeSnapshots lets the removed folders go that protect old versions. A restore that still runs refuses that.
+func (r *run) removeSnapshots() error {
+	return r.cluster.ask(func(ctx context.Context, a adminpb.AdminClient) error {
+		reply, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{})
+		for _, s := range reply.GetSnapshots() {
+			_, refusal := a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
+			err = cmp.Or(err, refusal, errors.New("a snapshot was left"))
+		}
+		return err
+	})
 }
