@@ -71,6 +71,13 @@ func (g Gateway) Call(ctx context.Context, fn func(ctx context.Context, c metapb
 	})
 }
 
+// CallWebhooks is Call for the leader's service for webhooks.
+func (g Gateway) CallWebhooks(ctx context.Context, fn func(ctx context.Context, c metapb.WebhooksClient) error) error {
+	return g.fs.link.CallLeader(ctx, &g.fs.link.ReadThrottle, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+		return nil, fn(ctx, metapb.NewWebhooksClient(conn))
+	})
+}
+
 // NewIno takes an unused inode number of a session.
 func (g Gateway) NewIno(ctx context.Context, id dfs.SessionID) (dfs.Ino, error) {
 	s := g.fs.link.Current.Load()

@@ -403,6 +403,22 @@ groups:
           description: One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would. The snapshot from before does not expire.
           next: if the change was meant, run 'dfs mirror accept'
           summary: One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would
+      - alert: DfsWebhookLate
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="WEBHOOK_LATE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WEBHOOK_LATE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: An event of a bucket has waited 30 seconds for its webhook, or no gateway has delivered to the webhook for two minutes. Uploads do not wait, and the events are posted later. If too many pile up, new objects are still announced, but removals are not.
+          next: read the reason in 'dfs s3 webhook list'; mend the receiver, or correct its address with 'dfs s3 webhook add --replace'
+          summary: An event of a bucket has waited 30 seconds for its webhook, or no gateway has delivered to the webhook for two minutes
+      - alert: DfsWebhookGap
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="WEBHOOK_GAP"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WEBHOOK_GAP"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Within the last day, a webhook that wants removals may have missed some. The masters no longer had the changes when a gateway asked for them, or a folder has left the bucket with its contents. New objects are announced all the same.
+          next: if the receiver keeps a list of objects, compare that with the bucket
+          summary: Within the last day, a webhook that wants removals may have missed some
       - alert: DfsSpaceLow
         expr: max by (job, server) (dfs_server_free_bytes / (dfs_server_bytes > 0)) < 0.15
         for: 900s

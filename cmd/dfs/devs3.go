@@ -83,13 +83,18 @@ func (d *dev) gatewayServes(ctx context.Context, g *global, url string) bool {
 	return err == nil
 }
 
-// prepareS3 adds the key, and the buckets of `dfs serve`.
+// prepareS3 adds the key, and the webhooks and buckets of `dfs serve`.
 func (d *dev) prepareS3(ctx context.Context, g *global, file string) (*metapb.AccessKey, error) {
 	key, err := d.rootKey(ctx, g, file)
-	if err == nil && d.o.serve != nil {
-		err = d.prepareBuckets(ctx, g, key)
+	if err != nil || d.o.serve == nil {
+		return key, err
 	}
-	return key, err
+	for _, req := range d.o.serve.webhooks {
+		if err := g.addWebhook(ctx, req); err != nil {
+			return nil, fmt.Errorf("the webhook %s: %w", req.Name, err)
+		}
+	}
+	return key, d.prepareBuckets(ctx, g, key)
 }
 
 // rootKey keeps the key of an earlier run, unless the variables name another one.

@@ -27,12 +27,13 @@ import (
 func newS3(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "s3",
-		Short: "Manage S3 access keys and buckets",
+		Short: "Manage S3 access keys, buckets and webhooks",
 		Long: `An object is a file, and a bucket is a folder. A key acts as one user, within one folder.
 dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
 		cli.Group(&cobra.Command{Use: "key", Short: "Add, export, import, list, limit and remove access keys, and say whom they trust"}, newKeyAdd(g), newKeyExport(g), newKeyImport(g), newKeyList(g), newKeyPolicy(g), newKeyRemove(g), newKeyTrust(g)),
 		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketOmitted(), newBucketRemove(g)),
+		newWebhook(g),
 		g.classes().StorageClass(),
 	)
 }

@@ -30,6 +30,7 @@ import (
 type serveOptions struct {
 	listen, browserListen, id, secret string
 	buckets                           []string
+	webhooks                          []*metapb.AddWebhookRequest
 }
 
 func newServe() *cobra.Command {
@@ -51,6 +52,9 @@ write and delete, and NAME:public does both. A bucket that exists keeps its poli
 
 The page for buckets is on port 9001. If that is taken, or S3 is not on port 9000, it gets a free
 port. The start prints its address.
+
+MINIO_NOTIFY_WEBHOOK_ENABLE_NAME=on, with _ENDPOINT_NAME and _AUTH_TOKEN_NAME, adds the webhook
+NAME for all buckets. It stays until 'dfs s3 webhook remove'.
 
 The gateway speaks plain HTTP, allows all origins, and drops slashes at the beginning of keys.
 It reads the variables of dfs-s3, such as DFS_TLS_CERTIFICATE and DFS_CORS_ORIGINS.`,
@@ -105,7 +109,7 @@ var (
 func ignoredVariables() (names []string) {
 	for _, pair := range os.Environ() {
 		name, _, _ := strings.Cut(pair, "=")
-		if strings.HasPrefix(name, "MINIO_") && name != "MINIO_DEFAULT_BUCKETS" && !slices.Contains(slices.Concat(idVariables, secretVariables), strings.TrimSuffix(name, "_FILE")) {
+		if strings.HasPrefix(name, "MINIO_") && name != "MINIO_DEFAULT_BUCKETS" && !isWebhookVariable(name) && !slices.Contains(slices.Concat(idVariables, secretVariables), strings.TrimSuffix(name, "_FILE")) {
 			names = append(names, name)
 		}
 	}
@@ -131,6 +135,9 @@ func (s *serveOptions) readVariables() (err error) {
 	}
 	if bad := object.CheckAccessKey(s.id, s.secret); err == nil && s.id+s.secret != "" && bad != nil { // before the old key goes
 		return cli.Usagef("set both DFS_ACCESS_KEY and DFS_SECRET_KEY, or MINIO_ROOT_USER and MINIO_ROOT_PASSWORD: %v", bad)
+	}
+	if err == nil {
+		s.webhooks, err = webhooksOfVariables()
 	}
 	s.buckets = strings.FieldsFunc(cmp.Or(strings.Join(s.buckets, ","), os.Getenv("MINIO_DEFAULT_BUCKETS")), func(c rune) bool { return c == ',' || c == ';' || c == ' ' })
 	for _, text := range s.buckets {

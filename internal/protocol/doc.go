@@ -11,6 +11,7 @@
 //   - evicted tells an evicted session from an expired one.
 //   - throttle holds a client's requests back while the leader is busy.
 //   - allowance keeps a client within its shares of rate limits.
+//   - receiver is the address of a webhook, with its token.
 //   - redundancy says how safe rewritten bytes must stay.
 //
 // They import neither side.

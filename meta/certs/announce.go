@@ -24,7 +24,8 @@ import (
 // announcedMethods are the calls that are noted when they have succeeded. Streams and a few others note themselves first.
 var announcedMethods = strings.Fields(`AddMaster RemoveMaster SetServer SetConfig StartJob ControlJob StartTreeJob Evict Mute
 	CreateSnapshot CreateFolderSnapshot FolderSchedule RemoveSnapshot HoldSnapshot Purge FreeSpace FreeHistory LimitHistory SetTrash SetQuota SetRate
-	Enable NewToken PrepareArea Revoke Readmit SetSecurity AddAccessKey SetKeyPolicy SetKeyTrust RemoveAccessKey PutBucket RenameClass SetAging SetStorageClass`)
+	Enable NewToken PrepareArea Revoke Readmit SetSecurity AddAccessKey SetKeyPolicy SetKeyTrust RemoveAccessKey PutBucket RenameClass SetAging SetStorageClass
+	AddWebhook RemoveWebhook`)
 
 // withdrawTimeout bounds the removal of an announcement.
 const withdrawTimeout = 5 * time.Second

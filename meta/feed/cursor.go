@@ -68,6 +68,11 @@ const cursorForm = "%08x-%d-%d"
 
 func (c Cursor) String() string { return fmt.Sprintf(cursorForm, uint32(c.era), c.index, c.position) }
 
+// End returns the cursor behind all events that readers can have had. Unlike Read, it needs no rows.
+func (l *Log) End(h History) Cursor {
+	return Cursor{h.eraOf(h.Starts.Last()), afterEntry(l.published.Load())}
+}
+
 // ParseCursor reads what String has written. It fails with EINVAL.
 func ParseCursor(text string) (c Cursor, _ error) {
 	if _, err := fmt.Sscanf(text, cursorForm, &c.era, &c.index, &c.position); err != nil || c.String() != text {

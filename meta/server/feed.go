@@ -51,9 +51,8 @@ func (s *Server) poll(ctx context.Context, req *metapb.ReadFeedRequest) (feed.Pa
 		waiter := l.feedWaiters.Add(q.Folder)
 		var page feed.Page
 		err = s.failure(s.feedRows(func(rows feed.Rows) error {
-			m, err := s.group.MapOf(rows.View)
+			h, err := l.feedHistory(rows.View)
 			if err == nil {
-				h := feed.History{Cluster: m.Cluster, Timeline: timeline.Of(l.term), Starts: timeline.ParseStarts(m.Settings[timeline.StartsSetting])}
 				page, err = s.node.Events().Read(ctx, rows, h, q, from)
 			}
 			return err
@@ -108,4 +107,12 @@ func (s *Server) feedRows(fn func(feed.Rows) error) error {
 	return s.node.FrozenRows(func(r meta.Reader, at store.Position) error {
 		return fn(feed.Rows{View: meta.NewView(r), Index: at.Index, Nanos: at.Time.Time().UnixNano()})
 	})
+}
+
+func (l *leadership) feedHistory(v meta.View) (feed.History, error) {
+	m, err := l.s.group.MapOf(v)
+	if err != nil {
+		return feed.History{}, err
+	}
+	return feed.History{Cluster: m.Cluster, Timeline: timeline.Of(l.term), Starts: timeline.ParseStarts(m.Settings[timeline.StartsSetting])}, nil
 }

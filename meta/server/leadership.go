@@ -28,6 +28,7 @@ import (
 	"dfs/meta/raft/group"
 	"dfs/meta/rates"
 	"dfs/meta/s3/objects"
+	"dfs/meta/s3/webhooks"
 	"dfs/meta/tree/bulk"
 	"dfs/meta/tree/quota"
 	"dfs/meta/tree/subvolume"
@@ -59,6 +60,7 @@ type leadership struct {
 	stepper     stepper
 	certs       *certs.Leader
 	objects     *objects.Leader
+	webhooks    *webhooks.Leader
 	volumes     *volumes.Leader
 	mirrors     *mirrors.Leader
 	rates       *rates.Leader

@@ -13,7 +13,8 @@ import (
 func leadObjects(l *leadership) *objects.Leader {
 	return objects.Lead(l.duties, objects.Config{
 		Quotas: l.quotas, Certs: l.certs, Open: l.opened, Commit: commit, Cred: l.s.credOf, Stepping: l.stepper.busy, AwaitSteps: l.stepper.await, Age: l.conversions.Aging.Offer,
-		Mirrored: func(ctx context.Context, path string) bool { return l.mirrors.Overlaps(ctx, path) },
+		Subscribe: l.webhooks.Subscribe,
+		Mirrored:  func(ctx context.Context, path string) bool { return l.mirrors.Overlaps(ctx, path) },
 		Exclude: func(ctx context.Context, commands []meta.Command) (func(), error) {
 			_, done, err := l.exclude(ctx, 0, commands, nil) // also the gateway's own leases: its cache does not see these changes
 			return done, err

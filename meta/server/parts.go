@@ -61,11 +61,12 @@ func (l *leadership) addParts() {
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginSubvolume: l.subvolumes.Begin, Numbered: l.subvolumes.Numbered,
 		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },
 		Reseal: func(ctx context.Context, to ...*auth.Authority) error {
-			return cmp.Or(l.objects.Reseal(ctx, to...), l.mirrors.Reseal(to...)) // after a failure, as few secrets as possible keep the old seal
+			return cmp.Or(l.objects.Reseal(ctx, to...), l.mirrors.Reseal(to...), l.webhooks.Reseal(ctx, to...)) // after a failure, as few secrets as possible keep the old seal
 		},
 	})
 	l.feedWaiters = feed.NewWaiters(s.node.Events())
 	l.rates = leadRates(l)
+	l.webhooks = leadWebhooks(l)
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 	l.mirrors = mirrors.Lead(l.duties, mirrors.Config{History: l.history, Certs: l.certs, SetConfig: audited{l.s}.SetConfig, EndSession: l.closeSession, LeftGroups: l.objects.LeftGroups})
 	l.subvolumes.Refuse = l.mirrors.RefuseBoundary

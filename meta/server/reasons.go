@@ -135,7 +135,7 @@ func (d *diagnosis) keeping(quotas quota.Pressure) {
 	if l == nil {
 		return
 	}
-	for _, r := range l.mirrors.Reasons() {
+	for _, r := range append(l.mirrors.Reasons(), l.webhooks.Reasons()...) {
 		d.say(r.Code, health.Find(r.Code).Severity, r.Next, "%s", r.Message)
 	}
 	for _, class := range classes.NearlyFull(d.StatusReply) {

@@ -289,6 +289,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterFeedServer(s.grpc, s)
 	metapb.RegisterObjectsServer(s.certs.Announcing(s.grpc), objectsService(s))
 	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
+	metapb.RegisterWebhooksServer(s.certs.Announcing(s.grpc), webhooksService(s))
 	mirrorpb.RegisterMirrorsServer(s.grpc, mirrorsService(s))
 	adminpb.RegisterClassesServer(s.certs.Announcing(s.grpc), classesService(s))
 	adminpb.RegisterRatesServer(s.certs.Announcing(s.grpc), ratesService(s))

@@ -313,10 +313,12 @@ func (r *request) create(b *metapb.Bucket) error {
 // bucketFailure is failure for a change of a bucket.
 func (r *request) bucketFailure(err error) error {
 	switch {
+	case errors.Is(err, dfs.EMLINK) && r.asks("notification"):
+		return refusal(http.StatusBadRequest, "TooManyBuckets", "The webhook serves as many buckets as it can. An admin can add another one.")
 	case errors.Is(err, dfs.EMLINK):
 		return refusal(http.StatusBadRequest, "TooManyBuckets", "The cluster has as many buckets as it can.")
 	case errors.Is(err, dfs.E2BIG):
-		return refusal(http.StatusBadRequest, "EntityTooLarge", "Policy, CORS and lifecycle rules, ACL and tags of a bucket may have 15 KiB together.")
+		return refusal(http.StatusBadRequest, "EntityTooLarge", "Policy, CORS, lifecycle and notification rules, ACL and tags of a bucket may have 15 KiB together.")
 	case errors.Is(err, dfs.EEXIST):
 		return refusal(http.StatusConflict, "OperationAborted", "Another request has changed the bucket meanwhile: try again.")
 	}

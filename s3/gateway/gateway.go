@@ -31,6 +31,7 @@ import (
 	"dfs/proto/metapb"
 	"dfs/s3/issuer"
 	"dfs/s3/lifecycle"
+	"dfs/s3/webhook"
 )
 
 // Bounds of a gateway.
@@ -54,6 +55,8 @@ type Config struct {
 	BrowserListener net.Listener
 	// BrowserEndpoint is the URL at which browsers reach Listener. Empty: the host of the page, at the port of Listener.
 	BrowserEndpoint string
+	// Host and URL name the gateway in the status of webhooks, and in events.
+	Host, URL string
 	// TrustedProxies may say which client a request comes from.
 	TrustedProxies Proxies
 	// UploadsIdle is after how long without a new part the gateway removes an upload. 0: never.
@@ -74,6 +77,7 @@ type Config struct {
 type Gateway struct {
 	cfg       Config
 	store     *objects.Store
+	sender    *webhook.Sender
 	server    *fasthttp.Server
 	id        string     // in answers
 	app       *fiber.App // it routes nothing: the library wants its kind of request
@@ -115,12 +119,14 @@ func Start(ctx context.Context, cfg Config) *Gateway {
 	g.tokens.most, g.signingKeys.most = sessionsKept, sessionsKept
 	g.issuers = issuer.New(issuer.Config{Kubernetes: cfg.Kubernetes, Logger: cfg.Logger})
 	g.metrics = newMetrics(g)
+	g.sender = g.newSender()
 	g.wg.Go(func() { g.accept(pacedListener{cfg.Listener, g.ctx, false}) })
 	if cfg.BrowserListener != nil {
 		g.wg.Go(func() { g.accept(pacedListener{cfg.BrowserListener, g.ctx, true}) })
 	}
 	g.wg.Go(g.lifecycleLoop)
 	g.wg.Go(g.expireLoop)
+	g.wg.Go(func() { g.sender.Run(g.ctx) })
 	return g
 }
 

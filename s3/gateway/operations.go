@@ -93,6 +93,9 @@ var operations = map[string]*operation{
 	"PUT bucket lifecycle":    {"PutBucketLifecycleConfiguration", "s3:PutLifecycleConfiguration", "", signed | needsBody, own(http.StatusOK, (*request).putLifecycle)},
 	"DELETE bucket lifecycle": {"DeleteBucketLifecycle", "s3:PutLifecycleConfiguration", "", signed, removes(object.LifecycleSetting)},
 
+	"GET bucket notification": {"GetBucketNotificationConfiguration", "s3:GetBucketNotification", "", 0, own(http.StatusOK, (*request).getNotification)},
+	"PUT bucket notification": {"PutBucketNotificationConfiguration", "s3:PutBucketNotification", "", signed | needsBody, own(http.StatusOK, (*request).putNotification)},
+
 	// Features that dfs lacks are switched off.
 	"GET bucket encryption":     {"GetBucketEncryption", "s3:GetEncryptionConfiguration", "", 0, lacks("ServerSideEncryptionConfigurationNotFoundError")},
 	"DELETE bucket encryption":  {"DeleteBucketEncryption", "s3:PutEncryptionConfiguration", "", signed, removes("encryption")},
@@ -100,7 +103,6 @@ var operations = map[string]*operation{
 	"DELETE bucket replication": {"DeleteBucketReplication", "s3:PutReplicationConfiguration", "", signed, removes("replication")},
 	"GET bucket website":        {"GetBucketWebsite", "s3:GetBucketWebsite", "", 0, lacks("NoSuchWebsiteConfiguration")},
 	"DELETE bucket website":     {"DeleteBucketWebsite", "s3:DeleteBucketWebsite", "", signed, removes("website")},
-	"GET bucket notification":   {"GetBucketNotificationConfiguration", "s3:GetBucketNotification", "", 0, says("NotificationConfiguration", "")},
 	"GET bucket logging":        {"GetBucketLogging", "s3:GetBucketLogging", "", 0, says("BucketLoggingStatus", "")},
 	"GET bucket accelerate":     {"GetBucketAccelerateConfiguration", "s3:GetAccelerateConfiguration", "", 0, says("AccelerateConfiguration", "")},
 	"GET bucket requestPayment": {"GetBucketRequestPayment", "s3:GetBucketRequestPayment", "", 0, says("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")},
@@ -133,12 +135,12 @@ var operations = map[string]*operation{
 // remove the bucket or the object.
 var (
 	unbuiltTopics = strings.Fields(`abac accelerate analytics annotation encryption intelligent-tiering inventory logging metadataConfiguration
-		metadataInventoryTable metadataJournalTable metadataTable metrics notification renameObject replication requestPayment restore
+		metadataInventoryTable metadataJournalTable metadataTable metrics renameObject replication requestPayment restore
 		select session torrent website`)
-	topics = append(strings.Fields(`acl attributes cors delete legal-hold lifecycle location object-lock ownershipControls policy policyStatus publicAccessBlock
+	topics = append(strings.Fields(`acl attributes cors delete legal-hold lifecycle location notification object-lock ownershipControls policy policyStatus publicAccessBlock
 		retention tagging uploadId uploads versioning versions`), unbuiltTopics...)
 
-	// A read of an object ignores the other unbuilt topics: pages add parameters such as "session" to their links.
+	// A read of an object ignores the other unbuilt topics, and "notification": pages add parameters such as "session" to their links.
 	objectTopics = strings.Fields(`annotation torrent`)
 )
 
@@ -154,7 +156,7 @@ func (r *request) route() (*operation, error) {
 	}
 	for name := range r.http.QueryArgs().All() {
 		if i := slices.Index(topics, string(name)); i >= 0 && !r.http.IsOptions() {
-			if names == "object" && (r.http.IsGet() || r.http.IsHead()) && slices.Contains(unbuiltTopics, topics[i]) && !slices.Contains(objectTopics, topics[i]) {
+			if names == "object" && (r.http.IsGet() || r.http.IsHead()) && (slices.Contains(unbuiltTopics, topics[i]) || topics[i] == "notification") && !slices.Contains(objectTopics, topics[i]) {
 				continue
 			}
 			if topic != "" {

@@ -73,7 +73,8 @@ func statusIsTested(alert string) bool {
 	for _, code := range health.Codes {
 		if health.AlertName(code.Name) == alert {
 			return runLine([]string{"grep", "-rqwF", "--include=*_test.go", "-e", code.Name, "-e", "health." + strings.TrimPrefix(alert, "Dfs"),
-				filepath.Join(repository(), "test"), filepath.Join(repository(), "meta", "server"), filepath.Join(repository(), "mirror", "daemon")}) == nil
+				filepath.Join(repository(), "test"), filepath.Join(repository(), "meta", "server"), filepath.Join(repository(), "mirror", "daemon"),
+				filepath.Join(repository(), "s3", "webhook")}) == nil
 		}
 	}
 	return false

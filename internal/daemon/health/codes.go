@@ -283,6 +283,16 @@ var Codes = []Code{
 		Meaning: "One round has removed or replaced a quarter of a mirror's bytes, as ransomware or a wrong rm at the source would. The snapshot from before does not expire.",
 		Next:    "if the change was meant, run 'dfs mirror accept'",
 	},
+	{
+		Name: "WEBHOOK_LATE", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "An event of a bucket has waited 30 seconds for its webhook, or no gateway has delivered to the webhook for two minutes. Uploads do not wait, and the events are posted later. If too many pile up, new objects are still announced, but removals are not.",
+		Next:    "read the reason in 'dfs s3 webhook list'; mend the receiver, or correct its address with 'dfs s3 webhook add --replace'",
+	},
+	{
+		Name: "WEBHOOK_GAP", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Within the last day, a webhook that wants removals may have missed some. The masters no longer had the changes when a gateway asked for them, or a folder has left the bucket with its contents. New objects are announced all the same.",
+		Next:    "if the receiver keeps a list of objects, compare that with the bucket",
+	},
 }
 
 // Find returns a code by its name; nil when there is none.

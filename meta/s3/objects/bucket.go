@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"maps"
@@ -77,7 +78,7 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 			return nil, dfs.EACCES // its guests and rules act as root at other gateways
 		case req.Remove:
 			changed = now
-			return revised(e, nil)
+			return l.revisedBucket(v, e, now, nil)
 		case e.Revision == 0:
 			now = proto.CloneOf(b)
 			if now.NextSnapshot, err = v.NextSnapshot(); err != nil {
@@ -91,8 +92,9 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 				}
 			}
 		}
-		now.Settings, now.Nonce, now.Revision = b.Settings, b.Nonce, e.Revision+1
-		return revised(e, now)
+		next := proto.CloneOf(now)
+		next.Settings, next.Nonce, next.Revision = b.Settings, b.Nonce, e.Revision+1
+		return l.revisedBucket(v, e, now, next)
 	})
 	if l.awaitExpiry(); err == nil && changed != nil {
 		err = l.noteServed(ctx, changed, !req.Remove)
@@ -101,6 +103,25 @@ func (l *Leader) putBucket(ctx context.Context, req *metapb.PutBucketRequest) er
 		l.term.Audit(ctx, err, "bucket %s on %q: %s", b.Name, b.Path, map[bool]string{false: "set", true: "remove"}[req.Remove])
 	}
 	return err
+}
+
+// revisedBucket is revised for a bucket, with the changes of its subscriptions to webhooks. A nil next removes it.
+func (l *Leader) revisedBucket(v meta.View, e meta.Entry, now, next *metapb.Bucket) ([]meta.Entry, error) {
+	changes, err := revised(e, next)
+	if err != nil || e.Revision != 0 && bytes.Equal(now.Settings[object.NotificationSetting], next.GetSettings()[object.NotificationSetting]) {
+		return changes, err
+	}
+	more, err := l.cfg.Subscribe(v, now.Name, next.GetSettings())
+	return append(changes, more...), err
+}
+
+// BucketIn returns the bucket with a name; an empty one if there is none.
+func BucketIn(v meta.View, name string) (*metapb.Bucket, error) {
+	b := &metapb.Bucket{}
+	if _, err := entryOf(v, meta.BucketTable, name, b); err != nil || b.Name != name {
+		return &metapb.Bucket{}, err
+	}
+	return b, nil
 }
 
 // newBucket completes the bucket of a request.

@@ -39,6 +39,8 @@ type Config struct {
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
 	Age        func(file *dfs.Attr, to dfs.Layout, due func(meta.View) bool) // see rewrite.Aging.Offer
 	Mirrored   func(ctx context.Context, path string) bool                   // a mirror is at, above or below it
+	// Subscribe is webhooks.Leader.Subscribe.
+	Subscribe func(v meta.View, bucket string, settings map[string][]byte) ([]meta.Entry, error)
 }
 
 // Leader serves gateways for one term.

@@ -66,6 +66,7 @@ func (o *options) run(ctx context.Context) (err error) {
 	}
 	registry := adminhttp.NewRegistry()
 	o.gateway.Client, o.gateway.Registry, o.gateway.Kubernetes = c, registry, issuer.InCluster()
+	o.gateway.Host, o.gateway.URL = o.client.Host, o.client.Mountpoint
 	g := gateway.Start(ctx, o.gateway)
 	defer func() { err = errors.Join(err, g.Close()) }()
 	if o.adminListen != "" {
