@@ -74,11 +74,7 @@ func (k *Keeper) search(ctx context.Context, q question) (*query.Linked, error) 
 func (k *Keeper) walk(q question) (linked query.Linked, err error) {
 	err = k.group.ReadLong(k.ctx, func(v meta.View) error {
 		_, numbered, err := v.Subvolume(q.folder)
-		may := true
-		if err == nil && numbered { // numbering has noted each file with several names
-			may, err = query.MayHaveCrossings(v)
-		}
-		if err == nil && may {
+		if err == nil {
 			linked, err = query.LinkedIn(v, q.folder, k.ctx.Err)
 		}
 		if err == nil && linked.Files == 0 && numbered && q.strays {
