@@ -371,6 +371,10 @@ func (r *snapshotRestore) folder(dir *namePair) error {
 	if err != nil {
 		return err
 	}
+	if guide := r.guide; widens { // the guide lacks files that have come since the plan, and they must not get new readers
+		r.guide = nil
+		defer func() { r.guide = guide }()
+	}
 	kept := r.kept
 	err = r.pages(dir, func(page []namePair) error {
 		err := r.replace(&dir.now, page)
