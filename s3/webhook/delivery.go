@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -67,7 +68,7 @@ type progress struct {
 }
 
 func newDelivery(cfg *Config, w *metapb.Webhook) *delivery {
-	return &delivery{cfg: cfg, name: w.Name, id: w.Id, queue: make(chan *event, queueEvents), streams: map[uint64]*progress{}}
+	return &delivery{cfg: cfg, name: w.Name, id: w.Id, queue: make(chan *event, cmp.Or(cfg.Queue, queueEvents)), streams: map[uint64]*progress{}}
 }
 
 // run delivers until ctx ends or the lock is lost, or until it finds that no bucket uses the webhook.

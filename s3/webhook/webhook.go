@@ -45,6 +45,7 @@ type Config struct {
 	// Posted counts a try.
 	Posted    func(webhook string, acknowledged bool)
 	Transport http.RoundTripper // for tests; nil: the network
+	Queue     int               // for tests; 0: queueEvents
 	Logger    *slog.Logger
 }
 

@@ -94,6 +94,7 @@ type site struct {
 	mount  *client.FS
 	tree   *files.FS // as ann, in the bucket's folder
 	outer  *files.FS // as root
+	queue  int       // of new gateways
 }
 
 var ann = dfs.Cred{UID: 1000, GID: 1000}
@@ -172,7 +173,7 @@ func (s *site) gateway(host string) (stop, kill func()) {
 	s.ok(err)
 	store := objects.Start(fs)
 	sender := New(Config{
-		Client: fs, Store: store, Host: host, Transport: &s.inbox, Logger: slog.New(slog.NewTextHandler(s.Output(), nil)),
+		Client: fs, Store: store, Host: host, Transport: &s.inbox, Queue: s.queue, Logger: slog.New(slog.NewTextHandler(s.Output(), nil)),
 		Metadata: func(*objects.Object, string) map[string]string { return nil }, Posted: func(string, bool) {},
 	})
 	ctx, cancel := context.WithCancel(s.Context())
@@ -460,6 +461,33 @@ func TestGapAnnouncesYoungObjectsAndShows(t *testing.T) {
 		})
 		s.gets()
 		s.says()
+	})
+}
+
+func TestOutageBeyondQueueAndFeedAnnouncesEachSurvivor(t *testing.T) {
+	withSite(t, cluster.Options{Masters: 1, FeedBytes: 8 << 10}, func(s *site) {
+		s.queue = 4
+		s.gateway("one")
+		s.answer(http.StatusServiceUnavailable, 0)
+		time.Sleep(time.Second)
+		for i := range 100 {
+			if s.put(fmt.Sprint(i), "1"); i%2 == 1 {
+				s.remove(fmt.Sprint(i))
+			}
+			time.Sleep(time.Second)
+		}
+		if state := s.listed().State; !state.Full || state.Backlog > 6 { // one is under way, and one waits for room
+			s.Errorf("during the outage: %v", state)
+		}
+		s.answer(http.StatusOK, 0)
+		time.Sleep(15 * time.Second)
+		got := s.take()
+		for i := 0; i < 100; i += 2 {
+			if !slices.Contains(got, fmt.Sprint("Put ", i, " 1")) {
+				s.Fatalf("%d is missing in %q", i, got)
+			}
+		}
+		s.says("WEBHOOK_GAP")
 	})
 }
 

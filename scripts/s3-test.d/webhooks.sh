@@ -85,7 +85,7 @@ step_thumbnails() {
 
 # step_kills has a cluster of its own, with three masters and two gateways.
 step_kills() {
-  local i receiver dead alive leader masters=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
+  local i receiver dead alive leader first=--bootstrap masters=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
   local -A pids
   own() { dfs --masters "$masters" "$@"; }
   field() { python -c 'import json, sys; print(eval(sys.argv[1], {"it": json.load(sys.stdin)}))' "$1"; }
@@ -101,10 +101,10 @@ step_kills() {
   mkdir small many
   for i in {1..100}; do echo "$i" >"small/$i"; done
   for i in 1 2 3; do
-    dfs-master --dir "kills/master-$i" --listen "127.0.0.1:740$i" --gossip-listen 127.0.0.1:0 --admin-listen= --expected 3 ${pids[127.0.0.1:7401]:+--join 127.0.0.1:7401} >"kills-master-$i.log" 2>&1 &
-    pids[127.0.0.1:740$i]=$!
+    dfs-master --name "master-$i" --dir "kills/master-$i" --listen "127.0.0.1:740$i" --gossip-listen 127.0.0.1:0 --admin-listen= --expected 3 "$first" >"kills-master-$i.log" 2>&1 &
+    pids[127.0.0.1:740$i]=$! first=--join=127.0.0.1:7401
   done
-  dfs-chunk --dir kills/chunk --listen 127.0.0.1:7410 --gossip-listen 127.0.0.1:0 --admin-listen= --masters "$masters" >kills-chunk.log 2>&1 &
+  dfs-chunk --name chunk --dir kills/chunk --listen 127.0.0.1:7410 --gossip-listen 127.0.0.1:0 --admin-listen= --masters "$masters" >kills-chunk.log 2>&1 &
   pids[chunk]=$!
   soon own policy set --root / copies=1
   own s3 key import kills "$AWS_ACCESS_KEY_ID" --user 0 --path / <<<"$AWS_SECRET_ACCESS_KEY"
