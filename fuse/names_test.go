@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client"
 	"dfs/fuse/internal/nameslog"
 	"dfs/fuse/internal/replywatch"
 )
@@ -75,7 +76,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 
 func TestExpiriesFitInMessages(t *testing.T) {
 	var sent [][]byte
-	fs := &fileSystem{notify: func(_ context.Context, msg []byte) { sent = append(sent, msg) }}
+	fs := &fileSystem{client: &client.FS{}, notify: func(_ context.Context, msg []byte) { sent = append(sent, msg) }}
 	names := []string{"a", strings.Repeat("b", 200), "c", "d"}
 	for _, most := range []int{0, 4096} {
 		sent, fs.notifyMax = nil, most

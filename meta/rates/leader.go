@@ -1,7 +1,11 @@
 // Package rates is the leader's part of rate limits. It stores the limits of clients, volumes and access keys, and divides each
 // among the sessions that it covers. The clients slow themselves (internal/protocol/allowance). See docs/internals/rates.md.
 //
-// A change holds Leader.changing over its proposal, and takes Leader.mu after it.
+// A change holds Leader.changing over its proposal.
+//
+// Lock order:
+//
+//	Leader.changing > Leader.mu
 package rates
 
 import (

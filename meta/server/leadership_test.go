@@ -27,6 +27,7 @@ func newTerm(sessions ...dfs.SessionID) *leadership {
 	l := &leadership{Term: idleGroup().NewTerm(context.Background(), 0), open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]int{}, reap: make(chan struct{}, 1)}
 	l.locks = lease.NewLocks(l.Term)
 	l.leases = lease.NewTable(l.Term, l.locks, lease.Config{})
+	l.rates = leadRates(l)
 	for _, id := range sessions {
 		l.addSession(id, 0)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,13 +16,30 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"dfs/auth"
+	"dfs/client"
 	"dfs/internal/protocol/allowance"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/test/s3client"
 )
+
+// newRateSite returns a site whose client says that it is a gateway, as that of dfs-s3 does.
+func newRateSite(t *testing.T) *site {
+	s := newSite(t, Config{})
+	fs, err := client.Dial(t.Context(), client.Config{Masters: s.cluster.Masters(), Keys: auth.NewRing(), Gateway: true, Logger: s.cfg.Logger})
+	must(t, err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	second := &site{t: t, cluster: s.cluster, tree: s.tree}
+	second.Gateway = Start(t.Context(), Config{Client: fs, Listener: listener, Logger: s.cfg.Logger, Registry: prometheus.NewRegistry()})
+	t.Cleanup(func() { must(t, second.Close(), fs.Close()) })
+	second.root = s3client.New("http://"+listener.Addr().String(), s.root.ID, s.root.Secret)
+	return second
+}
 
 // setRate sets the rates of a key, and waits until the gateway has them.
 func (s *site) setRate(key string, read, write, operations uint64) {
@@ -40,7 +58,7 @@ func (s *site) setRate(key string, read, write, operations uint64) {
 
 func TestBodiesOfALimitedKeyArePaced(t *testing.T) {
 	t.Parallel()
-	s, data := newSite(t, Config{}), randomBytes(1<<20+5)
+	s, data := newRateSite(t), randomBytes(1<<20+5)
 	ann := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "ann")
 	must(t, ann.Put("photos", nil))
 	s.setRate("ann", 512<<10, 512<<10, 0)
@@ -54,7 +72,7 @@ func TestBodiesOfALimitedKeyArePaced(t *testing.T) {
 
 func TestLimitedKeyGetsSlowDownAndLeavesRoomForOthers(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, Config{})
+	s := newRateSite(t)
 	ann := s.key(&metapb.AccessKey{Id: "ann"}, 1000, "ann")
 	must(t, ann.Put("photos", nil), ann.Put("photos/k", nil))
 	s.setRate("ann", 0, 0, 2)
@@ -63,12 +81,13 @@ func TestLimitedKeyGetsSlowDownAndLeavesRoomForOthers(t *testing.T) {
 		refused(t, errOf(forged.Get("photos/k")), "SignatureDoesNotMatch")
 	}
 	has(t, ann, "photos/k", nil) // those have not spent its limit
+	temporary := s.assume(ann, "")
 
 	// One request that removes many keys counts as that many.
 	many := []byte("<Delete>" + strings.Repeat("<Object><Key>none</Key></Object>", 1000) + "</Delete>")
 	sum := md5.Sum(many)
 	must(t, errOf(ann.Do(io.Discard, http.MethodPost, "photos?delete", many, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))))
-	refused(t, errOf(ann.Get("photos/k")), "SlowDown")
+	refused(t, errOf(temporary.Get("photos/k")), "SlowDown")
 	must(t, s.root.Put("box/k", nil))
 
 	// Uploads that never end would take all slots of the gateway.
