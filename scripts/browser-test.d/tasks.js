@@ -432,6 +432,24 @@ task("a read-only key reads, and is told why it cannot write", async (page, open
   assert.deepEqual(await keysIn("archive"), ["kept"]);
 });
 
+task("keys that may only write, or only add", async (page, open) => {
+  await makeBucket("inbox", ["first"]);
+  await open("", addKey("sender", "--policy", "writeonly"));
+  await page.getByRole("searchbox").fill("Inbox");
+  await page.getByRole("link", { name: "inbox" }).click();
+  await shows(page, "Cannot list this.");
+  await upload(page, [localFile("small", "x"), localFile("large", randomBytes(9 << 20))]);
+  await shows(page, "Uploaded 2 files");
+  await button(page, "Sign out").click();
+  await shows(page, "Use the S3 key");
+
+  await open("inbox/", addKey("adder", "--policy", "addonly"));
+  await upload(page, localFile("first", "second"));
+  await button(page, "Replace 1 file").click();
+  await shows(page, "but not replace them");
+  assert.equal(String(await get("inbox", "first")), "first");
+});
+
 task("an upload continues after its credentials have expired, but not with a removed key", async (page, open) => {
   const key = addKey("brief"), content = randomBytes(9 << 20);
   await makeBucket("late", ["old"]);

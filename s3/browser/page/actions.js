@@ -71,8 +71,10 @@ export async function remove(bucket, entries, confirmed) {
       deleted += keys.length - refused.length;
       kept += refused.length;
       firstReason ||= refused.map(({ key, reason }) => `${key}: ${reason}`)[0] ?? "";
-      // Only the text changes, so that the button keeps the focus.
-      if (action.previousSibling) action.previousSibling.textContent = `Deleting… ${count(deleted, "object")} so far.`;
+      const progress = `Deleting… ${count(deleted, "object")} so far.`;
+      // Only the text changes, so that the button keeps the focus. If another message has taken its place, it comes back.
+      if (action.previousSibling) action.previousSibling.textContent = progress;
+      else say(progress, { action });
     }
   } finally {
     announceChange();

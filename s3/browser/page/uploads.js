@@ -82,9 +82,9 @@ async function run(item, own) {
     own.doneBytes += transfer.file.size;
   } catch (error) {
     if (own.cancel.signal.aborted || (error instanceof Refusal && error.code === "NoSuchUpload")) await transfer.discard();
-    const exists = error instanceof Refusal && error.status === 412 && !transfer.replaces;
-    item.problem = exists ? "exists already" : messageOf(error);
-    (exists ? own.existing : own.failed).push(item);
+    const exists = error instanceof Refusal && error.status === 412;
+    item.problem = !exists ? messageOf(error) : transfer.replaces ? "Your key may add files, but not replace them." : "exists already";
+    (exists && !transfer.replaces ? own.existing : own.failed).push(item);
   }
   own.running.delete(item);
   startNext();
