@@ -84,6 +84,7 @@ step_thumbnails() {
 }
 
 # step_kills has a cluster of its own, with three masters and two gateways.
+# shellcheck disable=SC2317 # soon calls the inner functions
 step_kills() {
   local i receiver dead alive leader first=--bootstrap masters=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
   local -A pids
