@@ -139,6 +139,7 @@ type webhookView struct {
 	Full        bool     `json:"backlog_full"`
 	LateSeconds int64    `json:"late_seconds"`
 	Error       string   `json:"error"`
+	StuckAt     string   `json:"stuck_at"` // BUCKET/KEY of the post that fails
 	Gap         *gapView `json:"last_gap,omitempty"`
 }
 
@@ -153,7 +154,7 @@ func viewOfWebhook(x *metapb.ListedWebhook) webhookView {
 	w, s := x.Webhook, x.State
 	v := webhookView{
 		Name: w.Name, ARN: object.WebhookARN(w.Name), URL: w.Url, Buckets: append([]string{}, w.Buckets...), Subscribers: append([]string{}, x.Subscribers...), State: x.Condition,
-		Gateway: s.GetGateway(), Backlog: s.GetBacklog(), Full: s.GetFull(), LateSeconds: s.GetLateNanos() / int64(time.Second), Error: s.GetError(),
+		Gateway: s.GetGateway(), Backlog: s.GetBacklog(), Full: s.GetFull(), LateSeconds: s.GetLateNanos() / int64(time.Second), Error: s.GetError(), StuckAt: s.GetStuckAt(),
 	}
 	if w.Gap != nil {
 		v.Gap = &gapView{w.Gap.Bucket, w.Gap.FromNanos / int64(time.Second), w.Gap.ToNanos / int64(time.Second)}
@@ -182,7 +183,11 @@ masters. -o wide adds the buckets that have rules, and the gateway.`,
 				if x.State == nil {
 					backlog = "-"
 				}
-				row := []string{v.Name, v.URL, strings.Join(v.Buckets, ","), v.State, backlog, cmp.Or(v.Error, "-"), cmp.Or(strings.Join(v.Subscribers, ","), "-"), cmp.Or(v.Gateway, "-")}
+				why := cmp.Or(v.Error, "-")
+				if v.StuckAt != "" {
+					why = v.StuckAt + ": " + why
+				}
+				row := []string{v.Name, v.URL, strings.Join(v.Buckets, ","), v.State, backlog, why, cmp.Or(strings.Join(v.Subscribers, ","), "-"), cmp.Or(v.Gateway, "-")}
 				views, t.Rows = append(views, v), append(t.Rows, row)
 			}
 			return g.Emit(cmd, map[string]any{"schema": "dfs.s3.webhooks/v1", "webhooks": views}, t, nil)

@@ -261,6 +261,7 @@ type DeliveryState struct {
 	Full          bool                   `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`                            // the queue is, so further events may wait in the feed
 	LateNanos     int64                  `protobuf:"varint,4,opt,name=late_nanos,json=lateNanos,proto3" json:"late_nanos,omitempty"` // for how long the oldest of them has waited, or the error has lasted
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                           // why the delivery stands still; empty: it does not
+	StuckAt       string                 `protobuf:"bytes,6,opt,name=stuck_at,json=stuckAt,proto3" json:"stuck_at,omitempty"`        // BUCKET/KEY of the post that fails. A viewer does not get it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +327,13 @@ func (x *DeliveryState) GetLateNanos() int64 {
 func (x *DeliveryState) GetError() string {
 	if x != nil {
 		return x.Error
+	}
+	return ""
+}
+
+func (x *DeliveryState) GetStuckAt() string {
+	if x != nil {
+		return x.StuckAt
 	}
 	return ""
 }
@@ -790,14 +798,15 @@ const file_webhooks_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
-	"time_nanos\x18\x04 \x01(\x03R\ttimeNanos\"\x8c\x01\n" +
+	"time_nanos\x18\x04 \x01(\x03R\ttimeNanos\"\xa7\x01\n" +
 	"\rDeliveryState\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x18\n" +
 	"\abacklog\x18\x02 \x01(\x04R\abacklog\x12\x12\n" +
 	"\x04full\x18\x03 \x01(\bR\x04full\x12\x1d\n" +
 	"\n" +
 	"late_nanos\x18\x04 \x01(\x03R\tlateNanos\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\x8c\x01\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x19\n" +
+	"\bstuck_at\x18\x06 \x01(\tR\astuckAt\"\x8c\x01\n" +
 	"\x11AddWebhookRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\abuckets\x18\x02 \x03(\tR\abuckets\x12\x16\n" +

@@ -45,6 +45,7 @@ type delivery struct {
 type trouble struct {
 	since time.Time // zero: there is none
 	err   error
+	key   string // of a post, with its bucket
 }
 
 // position is a cursor of the feed, with its time.
@@ -163,6 +164,7 @@ func (d *delivery) newReport(idle time.Duration) *metapb.DeliveryReport {
 		}
 		if t.err != nil && state.Error == "" {
 			state.Error = strings.ToValidUTF8(t.err.Error()[:min(len(t.err.Error()), errorBytes)], "?")
+			state.StuckAt = strings.ToValidUTF8(t.key, "?")
 		}
 	}
 	return req
@@ -195,7 +197,7 @@ func (d *delivery) advance(p *progress, to position) {
 func (d *delivery) try(e *event, err error) receiver.Address {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.posting, e.stream.progress.safe = trouble{e.queued, err}, e.after
+	d.posting, e.stream.progress.safe = trouble{e.queued, err, e.stream.bucket + "/" + e.key}, e.after
 	return d.address
 }
 

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"time"
 
 	"dfs"
@@ -80,7 +79,7 @@ func (p *poster) insist(e *event) (acknowledged bool) {
 			return true
 		}
 		if p.try(e, err); first && ctx.Err() == nil {
-			p.cfg.Logger.Warn("cannot post to a webhook, and tries again", "webhook", p.name, "err", err)
+			p.cfg.Logger.Warn("cannot post to a webhook, and tries again", "webhook", p.name, "bucket", e.stream.bucket, "key", e.key, "err", err)
 		}
 		wait.For(ctx, pause)
 	}
@@ -134,10 +133,14 @@ func (p *poster) post(ctx context.Context, to receiver.Address, body []byte) err
 	// A redirect could lead the gateway, and the token, to an address that no admin has named.
 	c := http.Client{Transport: p.transportFor(to), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	answer, err := c.Do(req)
-	if failure, is := errors.AsType[*url.Error](err); is && bounded.Err() == nil {
-		return failure.Err
-	} else if err != nil {
+	switch {
+	case err == nil:
+	case bounded.Err() != nil:
 		return fmt.Errorf("the receiver has not answered within %v", postTimeout)
+	case errors.Is(err, io.EOF):
+		return errors.New("the receiver hangs up without an answer: see its log")
+	default:
+		return errors.Unwrap(err) // of a url.Error
 	}
 	defer answer.Body.Close()
 	_, _ = io.CopyN(io.Discard, answer.Body, answerBytes) // only the status counts

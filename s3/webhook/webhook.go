@@ -3,10 +3,6 @@
 //
 // Each gateway waits for the lock of each webhook. The one that has it runs a delivery: a stream for each bucket fills
 // one queue, one goroutine posts from it, and reports tell the leader how far the receiver has acknowledged.
-//
-// Lock order:
-//
-//	delivery.mu
 package webhook
 
 import (

@@ -343,7 +343,7 @@ func TestDeadReceiverDelaysNobodyAndShows(t *testing.T) {
 				s.Errorf("three requests took %v", took)
 			}
 			time.Sleep(70 * time.Second)
-			if x := s.listed(); x.Condition != "late" || x.State.Backlog != 3 || !strings.Contains(x.State.Error, text) {
+			if x := s.listed(); x.Condition != "late" || x.State.Backlog != 3 || x.State.StuckAt != "box/a" || !strings.Contains(x.State.Error, text) {
 				s.Errorf("the receiver answers %d: %v", status, x)
 			}
 			s.says("WEBHOOK_LATE")

@@ -74,6 +74,7 @@ step_thumbnails() {
   mc event add dfs/photos arn:minio:sqs::thumbs:webhook --suffix .jpg
   python -c 'from PIL import Image; Image.new("RGB", (1000, 500)).save("cat.jpg")'
   echo 'no image' | mc pipe dfs/photos/broken.jpg
+  head -c 2000 cat.jpg | mc pipe dfs/photos/half.jpg
   mc cp cat.jpg 'dfs/photos/by s3.jpg'
   cp cat.jpg mount/photos/by-mount.jpg
   soon test -e mount/thumbs/by-mount.jpg

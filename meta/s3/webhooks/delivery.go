@@ -62,7 +62,7 @@ func (s *Service) ReportDelivery(ctx context.Context, req *metapb.DeliveryReport
 	if !mayDeliver(ctx) {
 		return nil, status.Error(codes.PermissionDenied, "only a gateway whose token has no limit delivers to webhooks")
 	}
-	texts := max(len(req.State.GetError()), len(req.State.GetGateway()), len(req.Gap.GetBucket()))
+	texts := max(len(req.State.GetError()), len(req.State.GetGateway()), len(req.State.GetStuckAt()), len(req.Gap.GetBucket()))
 	if err := cmp.Or(group.Bound("cursors", len(req.Advanced), subscriptionsMax), group.Bound("bytes of a text", texts, textMax)); err != nil {
 		return nil, err
 	}

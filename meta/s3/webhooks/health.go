@@ -8,10 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"dfs/auth"
 	"dfs/internal/cli/text"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 const (
@@ -74,6 +78,12 @@ func (s *Service) ListWebhooks(ctx context.Context, _ *metapb.ListWebhooksReques
 	out := &metapb.ListWebhooksReply{}
 	return out, l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		out.Webhooks, err = l.listed(v, subscriptionsMax)
+		for _, x := range out.Webhooks {
+			if x.State != nil && rpc.Identity(ctx).Role == auth.Viewer { // only an admin may see the names of files
+				x.State = proto.CloneOf(x.State)
+				x.State.StuckAt = ""
+			}
+		}
 		return err
 	})
 }
