@@ -22,7 +22,7 @@ func (f *File) counted() *File {
 	defer in.mu.Unlock()
 	c := &in.closing
 	if c.writers++; c.writers == 1 {
-		c.changed = in.fs.closes.Withdraw(in.ino) || c.due && !c.spoiled
+		c.changed = in.fs.files.closes.Withdraw(in.ino) || c.due && !c.spoiled
 		c.spoiled, c.due = c.spoiled && !in.data.Empty(), false
 	}
 	return f
@@ -51,7 +51,7 @@ func (in *inode) noteChanged() {
 func (in *inode) reportClosedLocked() {
 	if c := &in.closing; c.due && in.data.Empty() {
 		if c.due = false; !c.spoiled {
-			in.fs.closes.Add(in.ino, c.uid)
+			in.fs.files.closes.Add(in.ino, c.uid)
 		}
 	}
 }

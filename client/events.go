@@ -153,8 +153,8 @@ const (
 // ReadFeed is FS.Events in the form of the wire. It fills in the session.
 func (g Gateway) ReadFeed(ctx context.Context, req *metapb.ReadFeedRequest) (reply *metapb.ReadFeedReply, err error) {
 	fs, limit := g.fs, g.fs.cfg.OpTimeout
-	defer fs.watching.Add(-1)
-	if fs.watching.Add(1) > watchersMax {
+	defer fs.link.Polls.Add(-1)
+	if fs.link.Polls.Add(1) > watchersMax {
 		return nil, fmt.Errorf("this client has %d watchers already: %w", watchersMax, dfs.EAGAIN)
 	}
 	if req.After == "" { // the folder may be new, and the reader expects no events of what it has done before

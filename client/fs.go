@@ -59,17 +59,16 @@ type FS struct {
 	returning returnQueue
 	trashes   trashRules
 	atimes    *atime.Times
-	closes    *closes.Reports
-	watching  atomic.Int32           // calls of ReadFeed under way
 	watched   wait.Kick              // wakes reportLoop
 	estate    atomic.Pointer[Estate] // that is not settled yet
 }
 
 // openFiles has the inodes that are open or have uncommitted bytes.
 type openFiles struct {
-	flushing  wait.Kick    // wakes flushLoop
-	syncedNew atomic.Int64 // Config.Clock at the last fsync of a new file
-	losses    loss.Ledger  // that no fsync has reported
+	flushing  wait.Kick       // wakes flushLoop
+	syncedNew atomic.Int64    // Config.Clock at the last fsync of a new file
+	losses    loss.Ledger     // that no fsync has reported
+	closes    *closes.Reports // for the change feed
 
 	mu        sync.RWMutex
 	inodes    map[dfs.Ino]*inode
@@ -129,7 +128,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.life.Tasks.Go(fs.evictLoop)
 	fs.life.Tasks.Go(fs.flushLoop)
 	fs.life.Tasks.Go(fs.atimes.Run)
-	fs.life.Tasks.Go(fs.closes.Run)
+	fs.life.Tasks.Go(fs.files.closes.Run)
 	fs.life.Tasks.Go(fs.reportLoop)
 	return fs, nil
 }
@@ -191,7 +190,7 @@ func (fs *FS) Sync(ctx context.Context) error {
 func (fs *FS) WriteBack(ctx context.Context) error {
 	err := fs.writeBack(ctx, true)
 	if err == nil {
-		fs.closes.Flush(ctx)
+		fs.files.closes.Flush(ctx)
 	}
 	return err
 }

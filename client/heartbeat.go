@@ -241,7 +241,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	fs.link.BeatAt.Store(h.boot)
 	h.session.Heard.Store(reply.MapEpoch)
 	fs.link.NoteSpace(reply)
-	fs.closes.Unwanted.Store(!reply.TakesClosed)
+	fs.files.closes.Unwanted.Store(!reply.TakesClosed)
 	fs.life.Rates.Apply(reply.Shares)
 	fs.link.RuleBits.Or(reply.Rules)
 	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)

@@ -55,7 +55,7 @@ func newFS(cfg Config) *FS {
 	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Skipped: fs.link.ReportSkipped, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})
 	fs.old, fs.atimes = snapshot.New(fs.link, fs.leases, fs.changes, fs.kernel.Present), atime.New(lf, fs.link, fs.changes, fs.sentAtime)
-	fs.closes = closes.New(lf, fs.link, fs.changes)
+	fs.files.closes = closes.New(lf, fs.link, fs.changes)
 	fs.here = local.Changer{Link: fs.link, Leases: fs.leases, Changes: fs.changes, Grants: fs.grants, Advice: &fs.advice}
 	fs.ahead = ahead.Follower{Link: fs.link, Leases: fs.leases, Changes: fs.changes, Fetcher: fs.fetcher, Old: fs.old, Advice: &fs.advice, NoteAttr: fs.noteAttr}
 	return fs

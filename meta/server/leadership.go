@@ -74,15 +74,14 @@ type leadership struct {
 	feedWaiters *feed.Waiters
 	copied      atomic.Pointer[copiedServer]
 
-	mu       sync.Mutex
-	open     map[dfs.SessionID]*openFiles
-	opens    opens.Table // their inodes together
-	hosts    hostCounts
-	reaping  map[dfs.Ino]int // orphans that are being freed, by how many callers: no session can open them any more
-	suspects []suspect       // may be orphans that no session has open
-	scan     bool            // there may be more of them: look at all orphans
-	round    reapRound
-	work     adminpb.Work // of all sessions, in this term
+	mu      sync.Mutex
+	open    map[dfs.SessionID]*openFiles
+	opens   opens.Table // their inodes together
+	hosts   hostCounts
+	reaping map[dfs.Ino]int // orphans that are being freed, by how many callers: no session can open them any more
+	next    reapRound       // what the reaper has yet to look at
+	round   reapRound       // and what it is looking at
+	work    adminpb.Work    // of all sessions, in this term
 
 	reaper   longmutex.Mutex // held while orphans are freed, over proposals
 	evicting longmutex.Mutex // held while evicted.Setting changes
@@ -96,7 +95,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l := &leadership{
 		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]int{},
 		began: time.Now(), hosts: hostCounts{},
-		scan: true, // orphans of earlier terms
+		next: reapRound{scan: true}, // orphans of earlier terms
 		reap: wait.NewKick(),
 	}
 	l.locks = lease.NewLocks(t)

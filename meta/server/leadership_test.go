@@ -95,8 +95,8 @@ func TestSuspectsAreBounded(t *testing.T) {
 	for i := range dfs.Ino(suspectsMax + 10) {
 		l.suspect(0, i)
 	}
-	if len(l.suspects) > suspectsMax || !l.scan {
-		t.Errorf("%d suspects, scan %v", len(l.suspects), l.scan)
+	if len(l.next.suspects) > suspectsMax || !l.next.scan {
+		t.Errorf("%d suspects, scan %v", len(l.next.suspects), l.next.scan)
 	}
 }
 

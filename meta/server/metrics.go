@@ -92,7 +92,7 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 	})
 	gauge("map_epoch", "Epoch of the cluster map that this master has.", func() float64 { return float64(s.mapNow().Epoch) })
 	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.group.Queued()) })
-	r.MustRegister(keepingMetrics{s.group, func() bool { return s.leading.Load() != nil }}, statusMetrics{s.ctx, s.Status}, mirrors.Metrics(s.backupAges), rateMetrics{s})
+	r.MustRegister(keepingMetrics{s.group, func() bool { return s.leading.Load() != nil }}, statusMetrics{s.ctx, s.Status}, mirrors.Metrics(s.backupAges), rateMetrics{s.leadingRates})
 	return m
 }
 

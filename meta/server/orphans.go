@@ -152,11 +152,11 @@ func (l *leadership) suspect(by dfs.SessionID, inodes ...dfs.Ino) {
 
 // +checklocks:l.mu
 func (l *leadership) suspectLocked(by dfs.SessionID, inodes []dfs.Ino) {
-	if len(l.suspects)+len(inodes) > suspectsMax {
-		l.scan = true
+	if len(l.next.suspects)+len(inodes) > suspectsMax {
+		l.next.scan = true
 	} else {
 		for _, ino := range inodes {
-			l.suspects = append(l.suspects, suspect{lease.Present(ino), by})
+			l.next.suspects = append(l.next.suspects, suspect{lease.Present(ino), by})
 		}
 	}
 	l.reap.Wake()
@@ -250,9 +250,9 @@ func (l *leadership) reapNow(scan bool) {
 	l.reaper.Lock()
 	defer l.reaper.Unlock()
 	l.mu.Lock()
-	suspects, scan := inodesOf(0, l.suspects), scan || l.scan
-	l.round = reapRound{l.suspects, l.scan}
-	l.suspects, l.scan = nil, false
+	suspects, scan := inodesOf(0, l.next.suspects), scan || l.next.scan
+	l.round = l.next
+	l.next = reapRound{}
 	l.mu.Unlock()
 	var err error
 	var known bool
@@ -269,22 +269,22 @@ func (l *leadership) reapNow(scan bool) {
 		known, err = l.quotas.ReleaseTrashed(suspects)
 	}
 	l.mu.Lock()
-	l.round, l.scan = reapRound{}, l.scan || err != nil || !known
+	l.round, l.next.scan = reapRound{}, l.next.scan || err != nil || !known
 	l.mu.Unlock()
 	l.log("cannot free orphans", err)
 }
 
 // reapRound is what the reaper is working on.
 type reapRound struct {
-	suspects []suspect
-	scan     bool // there are other orphans too
+	suspects []suspect // may be orphans that no session has open
+	scan     bool      // there may be more of them: look at all orphans
 }
 
 // reapFor frees the suspects that count for some quotas. It works beside the reaper, so that a writer at its limit does not
 // wait for the removals of other tenants.
 func (l *leadership) reapFor(quotas []meta.QuotaID) {
 	l.mu.Lock()
-	suspects, scan := inodesOf(0, l.round.suspects, l.suspects), l.round.scan || l.scan
+	suspects, scan := inodesOf(0, l.round.suspects, l.next.suspects), l.round.scan || l.next.scan
 	l.mu.Unlock()
 	if scan {
 		l.reapNow(false)
@@ -311,7 +311,7 @@ func (l *leadership) reapOf(ctx context.Context, id dfs.SessionID) {
 		return
 	}
 	l.mu.Lock()
-	suspects := inodesOf(id, l.round.suspects, l.suspects)
+	suspects := inodesOf(id, l.round.suspects, l.next.suspects)
 	l.mu.Unlock()
 	slices.Sort(suspects) // a removal and a close name the same inode
 	for page := range slices.Chunk(slices.Compact(suspects), reapPage) {

@@ -35,8 +35,15 @@ func sharesOf(ctx context.Context, l *leadership, session meta.Session, report *
 	return l.rates.Shares(rates.Caller{Session: session, Identity: rpc.Identity(ctx), Volume: rights.Volume}, report)
 }
 
+func (s *Server) leadingRates() *rates.Leader {
+	if l := s.leading.Load(); l != nil {
+		return l.rates
+	}
+	return nil
+}
+
 // rateMetrics has the leader's figures of rate limits.
-type rateMetrics struct{ s *Server }
+type rateMetrics struct{ leader func() *rates.Leader } // which returns nil on a follower
 
 // ratesExported bounds the limits with series of their own. Those that hold calls back come first.
 const ratesExported = 1000
@@ -54,12 +61,12 @@ func (rateMetrics) Describe(out chan<- *prometheus.Desc) {
 }
 
 func (m rateMetrics) Collect(out chan<- prometheus.Metric) {
-	l := m.s.leading.Load()
+	l := m.leader()
 	if l == nil {
 		return
 	}
 	seen := map[[2]string]bool{} // two controllers may have volumes with one name, and a repeated series would fail the whole scrape
-	for _, row := range l.rates.List(ratesExported).Rows {
+	for _, row := range l.List(ratesExported).Rows {
 		kind, name := rates.KindText(row.Limit.Kind), strings.ToValidUTF8(string(row.Limit.Name), "?")
 		if seen[[2]string{kind, name}] {
 			continue

@@ -8,7 +8,7 @@
 //
 // Lock order:
 //
-//	model.mu > run.failMu
+//	model.mu > failures.mu
 //	network.mu > stream.mu
 //
 // No goroutine waits while it holds one of these.

@@ -14,7 +14,7 @@ import (
 func TestTreeFromEventsEqualsTheRealOne(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see TestSimulation
 	for i := range uint64(cmp.Or(*simSeeds, 2)) {
-		r := &run{seed: cmp.Or(*simSeed, 2) + 2*i, length: 20 * time.Second, shuffles: true} // odd seeds have a keeper, who counts the snapshots
+		r := &run{seed: cmp.Or(*simSeed, 2) + 2*i, length: 20 * time.Second, following: following{shuffles: true}} // odd seeds have a keeper, who counts the snapshots
 		r.seed, r.feedBytes, r.pace = r.seed&^1, int(r.seed/2%2)*(16<<10), 200*time.Millisecond
 		t.Run(fmt.Sprintf("sim.seed=%d", r.seed), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

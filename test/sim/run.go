@@ -47,24 +47,34 @@ type run struct {
 	controller *controller // nil: the run has no volumes
 	cloner     *cloner     // nil: the run has no clones and removals
 	archiver   *archiver   // nil: the run has one class of servers, and no aging
-	shuffles   bool        // a program changes a tree in all ways, and readers follow it
-	feedBytes  int         // of each master; 0: the default
-	followers  []*follower
-	witness    *witness // nil: the run is no bad day
-	cluster    *cluster
-	over       atomic.Bool
-	skewed     atomic.Bool    // the wall clock of a master was wrong
-	full       atomic.Int32   // disks that are full now
-	chores     sync.WaitGroup // tasks that an admin has begun
-	dying      sync.WaitGroup // clients that were killed
+	following
+	witness *witness // nil: the run is no bad day
+	cluster *cluster
+	over    atomic.Bool
+	skewed  atomic.Bool    // the wall clock of a master was wrong
+	full    atomic.Int32   // disks that are full now
+	chores  sync.WaitGroup // tasks that an admin has begun
+	dying   sync.WaitGroup // clients that were killed
 
 	mu       turn       // held while daemons and clients are started and ended
 	programs []*program // by writer; nil: killed, and not back yet
 	lives    []int      // clients that each writer had
 	ending   bool       // no client comes back
 
-	failMu sync.Mutex
-	fails  []string // +checklocks:failMu
+	fails failures
+}
+
+// following is how a run tries the change feed.
+type following struct {
+	shuffles  bool // a program changes a tree in all ways, and readers follow it
+	feedBytes int  // of each master; 0: the default
+	followers []*follower
+}
+
+// failures is what has gone wrong in a run.
+type failures struct {
+	mu   sync.Mutex
+	list []string // +checklocks:mu
 }
 
 const failsMax = 8
@@ -78,29 +88,29 @@ func (t turn) Unlock() { <-t }
 
 // failf notes a failure.
 func (r *run) failf(format string, args ...any) {
-	r.failMu.Lock()
-	defer r.failMu.Unlock()
+	r.fails.mu.Lock()
+	defer r.fails.mu.Unlock()
 	text := fmt.Sprintf(format, args...)
 	r.logger.Error("FAILURE", "what", text)
-	if len(r.fails) < failsMax {
+	if len(r.fails.list) < failsMax {
 		at := time.Duration(0)
 		if !r.began.IsZero() {
 			at = time.Since(r.began)
 		}
-		r.fails = append(r.fails, fmt.Sprintf("at %v: %s", at, text))
+		r.fails.list = append(r.fails.list, fmt.Sprintf("at %v: %s", at, text))
 	}
 }
 
 func (r *run) failed() bool {
-	r.failMu.Lock()
-	defer r.failMu.Unlock()
-	return len(r.fails) > 0
+	r.fails.mu.Lock()
+	defer r.fails.mu.Unlock()
+	return len(r.fails.list) > 0
 }
 
 func (r *run) verdict() string {
-	r.failMu.Lock()
-	defer r.failMu.Unlock()
-	return strings.Join(r.fails, "\n")
+	r.fails.mu.Lock()
+	defer r.fails.mu.Unlock()
+	return strings.Join(r.fails.list, "\n")
 }
 
 // fork gives an independent source of chance.

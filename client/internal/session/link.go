@@ -45,6 +45,7 @@ type Link struct {
 	HoldUntil atomic.Int64  // the time until which a snapshot may be under way: see metapb.Recall.hold
 	BeatAt    atomic.Int64  // the time before the last heartbeat that was answered
 	Asked     atomic.Uint64 // counts requests that change nothing
+	Polls     atomic.Int32  // calls that wait for the change feed
 	skew      clockskew.Skew
 	progress  timeline.Watch
 
