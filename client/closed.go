@@ -6,7 +6,7 @@ package client
 // closing is what an inode knows for that. inode.mu guards it.
 type closing struct {
 	changed bool   // since the last report
-	spoiled bool   // a write was lost since the first of the present writers came
+	spoiled bool   // a write was lost, or a writer cut off, since the first of the present writers came
 	due     bool   // the last writer is gone, and the report waits for the bytes
 	writers int    // Files. One by which an Estate writes is none: its program may have died in the middle of the file
 	uid     uint32 // of the last one
@@ -38,6 +38,20 @@ func (in *inode) writerClosed(uid uint32) {
 		c.due, c.uid = c.changed || len(in.data.Stores) > 0, uid
 		in.reportClosedLocked()
 	}
+}
+
+// SetUser names the user for the event Closed, if the credentials of the open do not. It comes before any other call.
+func (f *File) SetUser(uid uint32) { f.user = uid }
+
+// Abandon is Release for a file whose program may not have finished it. There is no event Closed, unless a Flush has followed the
+// last write.
+func (f *File) Abandon() {
+	if f.flags&flagAccess != flagRead && !f.flushed.Load() && !f.released.Load() {
+		f.in.mu.Lock()
+		f.in.closing.spoiled = true
+		f.in.mu.Unlock()
+	}
+	f.Release()
 }
 
 // noteChanged notes a change other than a write: the file is new, or has got another size or other extents.

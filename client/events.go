@@ -73,7 +73,7 @@ type Event struct {
 	Gap     bool // Rescan: the masters no longer have the events behind the cursor
 
 	Time    time.Time     // of the change
-	UID     uint32        // of the user; with Written, of the file's owner
+	UID     uint32        // of the user; with Written and Attributes, of the file's owner
 	Session dfs.SessionID // that has made the change; 0: the masters, as in a restore
 	Cursor  Cursor        // to go on after this event
 }

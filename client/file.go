@@ -33,6 +33,8 @@ type File struct {
 	flags    uint32
 	cred     dfs.Cred
 	released atomic.Bool
+	flushed  atomic.Bool // a descriptor has been closed since the last write
+	user     uint32      // see SetUser
 	ahead    fetch.Reader
 	noAtime  atomic.Bool
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
@@ -64,7 +66,7 @@ func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.audience.Open(flags&flagAccess != flagRead)
 	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
-	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq, lockLosses: losses}
+	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, user: cred.UID, reported: seq, reportedByClose: seq, lockLosses: losses}
 	f.SetNoAtime(flags&flagNoAtime != 0)
 	return f
 }
@@ -126,7 +128,7 @@ func (f *File) Release() {
 	f.in.fs.fetcher.Forget(&f.ahead)
 	f.unlockFile()
 	if f.flags&flagAccess != flagRead {
-		f.in.writerClosed(f.cred.UID)
+		f.in.writerClosed(f.user)
 	}
 	f.in.closed(f.flags)
 	f.in.release()

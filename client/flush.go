@@ -6,6 +6,7 @@ import "context"
 // an exclusive lease nothing is written back for that, because another client needs the lease
 // first. It reports a lost write once, and Fsync reports it again.
 func (f *File) Flush(ctx context.Context) error {
+	f.flushed.Store(true)
 	if err := f.in.flushStores(ctx); err != nil {
 		return err
 	}

@@ -62,6 +62,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	if len(p) == 0 {
 		return 0, nil
 	}
+	f.flushed.Store(false)
 	in := f.in
 	u := &kernel.PageUse{Span: data.Span{From: off, To: off + int64(len(p))}, Kind: kernel.PageWrite}
 	if !w.Direct && in.fs.kernel.Present() {

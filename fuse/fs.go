@@ -143,7 +143,7 @@ func (fs *fileSystem) close() {
 	fs.files = map[uint64]*fileHandle{}
 	fs.mu.Unlock()
 	for _, f := range files {
-		f.Release()
+		f.Abandon()
 	}
 }
 

@@ -13,7 +13,7 @@ func (fs *fileSystem) Link(cancel <-chan struct{}, input *gofuse.LinkIn, name st
 	r.facts.Name, r.linked = name, input.Oldnodeid
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	attr, err := r.changeOnce(fs.ino(input.Oldnodeid), func() (dfs.Attr, error) {
-		return fs.client.Link(r, fs.cred(&input.InHeader), fs.ino(input.Oldnodeid), fs.ino(input.NodeId), name)
+		return fs.client.Link(r, fs.author(&input.InHeader), fs.ino(input.Oldnodeid), fs.ino(input.NodeId), name)
 	})
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)

@@ -54,6 +54,9 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 		}
 		fs.invalidateAttr(f.Ino())
 	}
+	if input.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+		f.SetUser(fs.author(&input.InHeader).UID)
+	}
 	fs.fillOpen(r, out, f, input.Flags, &input.InHeader)
 	return gofuse.OK
 }

@@ -240,6 +240,17 @@ func (fs *fileSystem) remover(h *gofuse.InHeader) dfs.Cred {
 		c.UID = fs.callers.RightsOf(h.Pid).UID
 	case fs.client.Rules()&dfs.RuleTrash != 0, h.Opcode == device.CodeRmdir:
 		c.UID = fs.callers.UserOf(h.Pid)
+	default:
+		return fs.author(h)
+	}
+	return c
+}
+
+// author is cred with the user that the change feed names, where the kernel names none. It decides no right.
+func (fs *fileSystem) author(h *gofuse.InHeader) dfs.Cred {
+	c := fs.cred(h)
+	if h.Uid == caller.NoID && c.Checked {
+		c.UID = fs.callers.RecentUserOf(h.Pid)
 	}
 	return c
 }

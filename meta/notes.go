@@ -196,15 +196,12 @@ func (tx *tx) noteInodeChange(in *row.Inode) error {
 	}
 	named := func(c nameChange) bool { return c.was == in.Ino || c.is == in.Ino }
 	if in.Touched && !slices.ContainsFunc(tx.notes.names, named) {
-		kind, uid := EventAttributes, tx.c.Cred.UID
+		kind := EventAttributes
 		if in.Wrote && in.IsFile() {
 			kind = EventWritten
 		}
-		switch tx.c.Op.(type) {
-		case *Commit, *Replay: // one commit has the writes of many users, and names none
-			uid = in.UID
-		}
-		if err := tx.noteAtEachName(kind, in, uid); err != nil {
+		// The owner stands for the user: one commit has the writes of many, and a kernel need not say who sets attributes.
+		if err := tx.noteAtEachName(kind, in, in.UID); err != nil {
 			return err
 		}
 	}

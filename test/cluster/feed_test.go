@@ -200,6 +200,17 @@ func TestClosedComesOnlyForAWholeFile(t *testing.T) {
 		s.does(again.Close())
 		w.has("closed f")
 
+		for _, flushed := range []bool{false, true} { // as after umount -f
+			u := user{t, "writer", s.writer}
+			f := u.file(s.ino("w"), fmt.Sprint("flushed-", flushed))
+			if u.write(f, []byte("text"), 0); flushed {
+				s.ok(f.Flush(t.Context()))
+			}
+			f.Abandon()
+		}
+		s.does()
+		w.has("closed flushed-true")
+
 		// The bytes do not reach the chunk servers in time, and the session ends.
 		cut, wire := s.cuttable(t, "cut")
 		f, err := files.As(t.Context(), cut.fs, root).Create("w/lost")

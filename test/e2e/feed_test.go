@@ -63,7 +63,9 @@ func TestUserWatchesAFolderOfAnotherMount(t *testing.T) {
 		return e.Cursor
 	}
 	put("/inbox/old.pdf")
-	cursor := next("closed", "/old.pdf")
+	next("closed", "/old.pdf")
+	must(t, os.Rename(writer+"/inbox/old.pdf", writer+"/inbox/older.pdf")) // the kernel may not say by whom
+	cursor := next("moved", "/older.pdf")
 	c.leader(t).kill()
 	put("/inbox/\x1b[2J\nodd.pdf")
 	next("closed", "/\x1b[2J\nodd.pdf")
@@ -76,7 +78,7 @@ func TestUserWatchesAFolderOfAnotherMount(t *testing.T) {
 	says(2, "no cursor", inbox, "--after", "yesterday")
 	says(2, "--only", inbox, "--only", "opened")
 	says(1, "must be able to list", reader+"/private")
-	says(1, "no folder", inbox+"/old.pdf")
+	says(1, "no folder", inbox+"/older.pdf")
 	says(1, "not on a dfs mount", "/usr")
 
 	manual, err := os.ReadFile(filepath.Join("..", "..", "docs", "manual", "changes.md"))
