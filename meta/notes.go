@@ -164,7 +164,7 @@ func (tx *tx) bringsContents(ino dfs.Ino) bool {
 		return false
 	case *Rename:
 		return ino != op.Whiteout // else it comes from the trash
-	case *EndTreeJob: // the names in the tree may have changed while it had none itself
+	case *EndTreeJob, *Untrash: // also if it is empty: a reader must learn that it has had no name in between
 		return true
 	}
 	in := tx.loaded(ino)

@@ -2,6 +2,7 @@ package feed
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -199,6 +200,13 @@ func (l *Log) keep(b *batch, p *placed, bytes int) bool {
 		b.bytes, l.bytes = b.bytes+bytes, l.bytes+bytes
 	}
 	return b.bytes > 0
+}
+
+// isDetached reports whether a folder has lost its name, and got no other. If a job removes its tree, its row does not tell:
+// that stays until the job ends, which makes no further event.
+func (l *Log) isDetached(ino dfs.Ino, upTo uint64) bool {
+	_, last := l.firstTurn(l.renames, ino, &meta.Event{Index: upTo, Position: math.MaxUint32}, upTo, nil)
+	return last != nil && last.Kind == meta.EventRemoved
 }
 
 // firstTurn returns the first event of a table that fits, for an inode, behind e and up to an index. last is the one before e.

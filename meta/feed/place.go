@@ -192,11 +192,11 @@ func (p *placer) folder(ino dfs.Ino, e *meta.Event, below int) (*folder, error) 
 		}
 	}
 	var name meta.Name
-	switch turn, last := p.log.firstTurn(p.log.renames, ino, e, p.rows.Index, nil); {
+	switch turn, _ := p.log.firstTurn(p.log.renames, ino, e, p.rows.Index, nil); {
 	case turn != nil:
 		name = nameBefore(turn, ino)
 	case in == nil || in.Nlink == 0 || ino == dfs.RootIno:
-	case len(in.Backlinks) == 0 && last != nil && last.Kind == meta.EventRemoved: // a job is removing its tree
+	case p.log.isDetached(ino, p.rows.Index):
 	default:
 		name, err = p.nameOfFolder(in)
 	}

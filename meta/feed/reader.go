@@ -62,7 +62,7 @@ func (l *Log) Read(ctx context.Context, rows Rows, h History, q Query, from *Cur
 	q.Cred.Checked = false
 	r := &reader{Query: q, rows: rows, isRoot: access.IsRoot(&q.Cred), sights: map[*folder]sight{}, lists: map[dfs.Ino]bool{}, rescanned: map[dfs.Ino]bool{}}
 	r.Next, r.Nanos = Cursor{h.eraOf(h.Starts.Last()), afterEntry(rows.Index)}, rows.Nanos
-	if err := r.open(); err != nil {
+	if err := r.open(l); err != nil {
 		return Page{}, err
 	}
 	if from != nil {
@@ -79,13 +79,14 @@ func (l *Log) Read(ctx context.Context, rows Rows, h History, q Query, from *Cur
 	return r.Page, r.failure
 }
 
-func (r *reader) open() error {
+func (r *reader) open(l *Log) error {
 	if r.Folder.IsHidden() {
 		return dfs.EROFS
 	} else if r.Folder == 0 {
 		return dfs.ENOENT
 	}
-	if r.top = r.today(r.Folder); r.top == nil {
+	if r.top = r.today(r.Folder); r.top == nil || l.isDetached(r.Folder, r.rows.Index) {
+		r.top = nil
 		return r.failure
 	}
 	if err := r.rows.Within(r.Within).Visible(r.top); err != nil {

@@ -359,6 +359,18 @@ func TestEventsOfTreesAndOfHistory(t *testing.T) {
 	})
 }
 
+func TestWatchEndsWhenAJobBeginsToRemoveItsFolder(t *testing.T) {
+	withScene(t, Options{Masters: 3, Lag: 5 * time.Millisecond}, func(t *testing.T, s scene) {
+		s.does(s.tree.MkdirAll("w"+strings.Repeat("/d", 100), 0o755))
+		w := s.watch(root, "w", client.EventQuery{})
+		id := s.startTree("/", removalOf("w"))
+		if got := w.all(); got[0] != "removed ." || got[len(got)-1] != dfs.ENOENT.Error() || len(got) > 100 {
+			t.Errorf("while the job runs: %d events, %.30q", len(got), got)
+		}
+		s.jobIs(id, "done")
+	})
+}
+
 func TestLongPathsAndManyEventsComeInPages(t *testing.T) {
 	withScene(t, Options{}, func(t *testing.T, s scene) {
 		w := s.watch(root, "w", client.EventQuery{Kinds: feedNames})
