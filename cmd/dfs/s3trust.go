@@ -205,7 +205,7 @@ func (g *global) removeTrust(ctx context.Context, k *metapb.AccessKey, given tru
 func (g *global) emitTrust(cmd *cobra.Command, k *metapb.AccessKey, withHint bool) error {
 	views, t := append([]trustView{}, viewsOfTrust(k)...), command.Table{Columns: []string{"SUBJECT", "ISSUER", "AUDIENCE", "PUBLIC KEYS"}}
 	for _, v := range views {
-		keys := "fetched"
+		keys := "from the issuer"
 		if v.JWKS != "" {
 			keys = "given"
 		}
@@ -213,9 +213,14 @@ func (g *global) emitTrust(cmd *cobra.Command, k *metapb.AccessKey, withHint boo
 	}
 	role := trust.RolePrefix + k.Id
 	err := g.Emit(cmd, map[string]any{"schema": "dfs.s3.trust/v1", "name": k.Name, "role_arn": role, "rules": views}, t, nil)
+	if err == nil && withHint && slices.ContainsFunc(views, func(v trustView) bool { return v.JWKS == "" }) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: gateways ask the issuer when a token arrives; 'aws sts get-caller-identity' in a job shows whether that works")
+	}
 	if err == nil && withHint && len(views) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "programs need these variables, and no secret:\n  AWS_ENDPOINT_URL=%s\n  AWS_ROLE_ARN=%s\n  AWS_WEB_IDENTITY_TOKEN_FILE=the file with their token\n",
-			cmp.Or(g.endpoint(cmd.Context(), ""), "the address of a gateway"), role)
+		endpoint := g.endpoint(cmd.Context(), "")
+		region, _ := probeGateway(cmd.Context(), endpoint) // the usual one is right for most gateways
+		fmt.Fprintf(cmd.ErrOrStderr(), "programs need these variables, and no secret:\n  AWS_ENDPOINT_URL=%s\n  AWS_REGION=%s\n  AWS_ROLE_ARN=%s\n  AWS_WEB_IDENTITY_TOKEN_FILE=the file with their token\n",
+			cmp.Or(endpoint, "the address of a gateway"), region, role)
 	}
 	return err
 }

@@ -107,7 +107,7 @@ os.environ.update(AWS_CONFIG_FILE="config", AWS_PROFILE="job")
 outlasts_its_credentials("role")
 
 # From here on, no secret is left: only the variables that 'dfs s3 key trust' prints.
-for name in "AWS_CONFIG_FILE", "AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION":
+for name in "AWS_CONFIG_FILE", "AWS_PROFILE", "AWS_DEFAULT_REGION":
     del os.environ[name]
 os.environ.update(AWS_ROLE_ARN=ROLE, AWS_WEB_IDENTITY_TOKEN_FILE="token")
 write_token()
@@ -121,6 +121,7 @@ write_token()
 os.environ["AWS_ENDPOINT_URL_STS"] = ISSUER
 outlasts_its_credentials("web")
 del os.environ["AWS_ENDPOINT_URL_STS"]
+assert b"assumed-role" in subprocess.check_output(["aws", "sts", "get-caller-identity"])
 subprocess.run(["aws", "s3", "ls", "s3://tables"], check=True)
 trust("--remove")
 refuses("InvalidToken", lasting)
