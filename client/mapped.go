@@ -256,9 +256,7 @@ func (in *inode) flushStores(ctx context.Context) error {
 	if !in.hasStores() {
 		return nil
 	}
-	unblocked := in.fs.life.Rates.Unblock() // a snapshot must not wait for a write that waits for its turn
-	err := in.lockWriting(ctx)
-	if unblocked(); err != nil {
+	if err := in.lockWriting(ctx); err != nil {
 		return err
 	}
 	defer in.unlockWriting()

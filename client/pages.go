@@ -122,10 +122,12 @@ func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) 
 	in.fs.kernel.EnterPages(&in.pages, u)
 	defer in.fs.kernel.LeavePages(&in.pages, u)
 	account := in.fs.life.Rates.Own()
-	if err := account.BeginRead(ctx, len(p)); err != nil { // no lease covers the read yet, so a recall leaves its pages out
+	// No lease covers the read while it waits, so a recall leaves its pages out.
+	if err := account.BeginRead(ctx, len(p)); err == nil {
+		defer account.EndRead(len(p))
+	} else if !errors.Is(err, dfs.EINTR) { // a mapping would get SIGBUS, and other programs may need these pages
 		return 0, err
 	}
-	defer account.EndRead(len(p))
 	state := kernel.PageCovered
 	for try := 1; ; try++ {
 		covered, err := in.fs.coverRead(ctx, in, u, state)

@@ -20,19 +20,22 @@ func (fs *FS) awaitOperation(ctx context.Context) {
 	}
 }
 
-// awaitWrite waits for the turn of a write, and counts its bytes. The caller holds in.writing.
+// awaitWrite waits for the turn of a write, and counts its bytes. It comes before in.writing, for which a call waits only until
+// its timeout. begins is WriteOptions.Begins.
 //
 // Between two parts of one system call the client keeps the lease, so that no other client sees half of it. A recall then ends
 // the wait, and the next call pays for the rest of this one.
-func (in *inode) awaitWrite(ctx context.Context, n int) error {
-	account := in.fs.life.Rates.Own()
+func (in *inode) awaitWrite(ctx context.Context, n int, begins bool) error {
+	account, l := in.fs.life.Rates.Own(), in.fs.leases
 	if account == nil {
 		return nil
 	}
-	recalled, done := in.fs.leases.DelayPart(in.ino)
-	defer done()
-	if err := account.Take(ctx, allowance.Operations, 0, recalled); err != nil { // the write may ask the leader for a lease
+	if begins {
+		l.EndParts(nil, in.ino)
+	}
+	giveWay := func() (bool, <-chan struct{}) { return l.DelayPart(in.ino) }
+	if err := account.Take(ctx, allowance.Operations, 0, giveWay); err != nil { // the write may ask the leader for a lease
 		return err
 	}
-	return account.Take(ctx, allowance.Write, n, recalled)
+	return account.Take(ctx, allowance.Write, n, giveWay)
 }

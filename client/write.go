@@ -69,15 +69,14 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		in.fs.kernel.EnterPages(&in.pages, u)
 		defer in.fs.kernel.LeavePages(&in.pages, u)
 	}
+	if err := in.awaitWrite(ctx, len(p), w.Begins); err != nil {
+		return 0, err
+	}
 	if err := in.lockWriting(ctx); err != nil {
 		return 0, err
 	}
 	if w.Begins {
 		in.fs.leases.EndParts(nil, in.ino)
-	}
-	if err := in.awaitWrite(ctx, len(p)); err != nil {
-		in.unlockWriting()
-		return 0, err
 	}
 	if w.Direct {
 		in.fs.kernel.Disown(in.ino) // the kernel may read and keep old bytes meanwhile

@@ -110,6 +110,7 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 		return
 	}
 	fs.replies.WaitUnless(ctx, ino, func(thread uint32, sent bool) bool { return sent && caller.AwaitsPage(thread) }) // see TakesEnd
+	defer fs.client.Rates().Unblock()()                                                                               // a request that waits for a rate limit may hold a page
 	msg := device.Notification(notifyInvalInode)
 	msg = binary.NativeEndian.AppendUint64(msg, fs.node(ino))
 	msg = binary.NativeEndian.AppendUint64(msg, uint64(off))

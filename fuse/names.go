@@ -36,7 +36,8 @@ const (
 // ExpireNames implements client.NameInvalidator.
 func (fs *fileSystem) ExpireNames(ctx context.Context, folder dfs.Ino, names []string) {
 	fs.replies.Wait(ctx, folder)
-	most := fs.notifyMax // 0: a message is one notification
+	defer fs.client.Rates().Unblock()() // a request that waits for a rate limit may hold the folder's lock
+	most := fs.notifyMax                // 0: a message is one notification
 	if fs.notify == nil {
 		most = directMax
 	}
@@ -70,7 +71,6 @@ func appendExpiry(msg []byte, folder uint64, name string) []byte {
 // replied to a request. So another process writes, if there is one. It reports false if there is no
 // connection.
 func (fs *fileSystem) writeNotifications(ctx context.Context, msg []byte) bool {
-	defer fs.client.Rates().Unblock()() // that request may be waiting for a rate limit
 	if fs.notify != nil {
 		fs.notify(ctx, msg)
 		return true

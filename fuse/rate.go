@@ -31,18 +31,20 @@ func (r *request) BeginWait() context.Context {
 	return r.fs.base
 }
 
-// Stops implements allowance.Program. It looks for signals itself, because the kernel reports none for read-ahead and O_DIRECT.
-func (r *request) Stops() bool {
-	if r.fs.yielding.Load() { // the next process of the mount waits for this request
-		return true
-	}
-	if caller.IsVisible(r.pid) {
-		return caller.GraceAfterSignal(r.pid) <= caller.AskedGrace
+// Urge implements allowance.Program. It looks for signals itself, because the kernel reports none for read-ahead and O_DIRECT.
+func (r *request) Urge() allowance.Urge {
+	switch visible := caller.IsVisible(r.pid); {
+	case r.fs.yielding.Load(): // the next process of the mount waits for this request
+		return allowance.Passes
+	case visible && caller.GraceAfterSignal(r.pid) <= caller.AskedGrace:
+		return allowance.Stops
+	case visible:
+		return allowance.Waits
 	}
 	select {
-	case <-r.interrupt:
-		return true
+	case <-r.interrupt: // the signal may be a harmless one, for which no call must fail
+		return allowance.Passes
 	default:
-		return false
+		return allowance.Waits
 	}
 }

@@ -62,7 +62,7 @@ func (r *request) digestOf(o *objects.Object, off, n int64, algorithm types.Chec
 		return none, err
 	}
 	defer from.Close()
-	d, err := newDigester(limitedObject{r, from}, checksum{algorithm: algorithm}, nil)
+	d, err := newDigester(limitedSource{r, from}, checksum{algorithm: algorithm}, nil)
 	if err != nil {
 		return none, err
 	}

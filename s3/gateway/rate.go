@@ -16,7 +16,10 @@ import (
 
 // Bounds of limited requests.
 const (
-	ratePatience   = time.Second     // a request that would wait longer for its turn gets SlowDown, after which clients back off
+	// A request waits so long for its turn. Clients give up after three refusals, but wait 30 s or more for an answer.
+	ratePatience = 15 * time.Second
+	refusalPause = time.Second // before the SlowDown for a request that would wait longer
+
 	keyRequestsMax = requestsMax / 8 // of one limited key under way. Its requests last long, and must leave room for other keys
 	largeBlockRate = 16 << 20        // bytes a second from which a transfer is worth the large blocks that all transfers share
 	pieceTime      = time.Second / 8 // of the share goes out at once, so that no client waits long for its next bytes
@@ -42,10 +45,14 @@ func (r *request) awaitTurn() error {
 	if min(account.Share(allowance.Read), account.Share(allowance.Write)) < largeBlockRate*float64(requests) {
 		r.ctx = objects.WithSmallBlocks(r.ctx)
 	}
-	ctx, cancel := context.WithTimeout(r.withOperation(), ratePatience)
+	patience := ratePatience
+	if -account.Saved(allowance.Operations) > account.Share(allowance.Operations)*ratePatience.Seconds() {
+		patience = refusalPause
+	}
+	ctx, cancel := context.WithTimeout(r.withOperation(), patience)
 	defer cancel()
 	if account.Take(ctx, allowance.Operations, 1, nil) != nil {
-		return slowDown("The rate limit of requests is reached: see 'dfs rate list'. Send fewer each second.")
+		return slowDown("These requests have a rate limit. Send fewer at once, or ask the admin for a higher one.")
 	}
 	return nil
 }
@@ -84,6 +91,20 @@ func (o limitedObject) Read(p []byte) (int, error) {
 
 func (o limitedObject) WriteTo(w io.Writer) (int64, error) {
 	return o.from.WriteTo(limitedWriter{o.r, w})
+}
+
+// limitedSource is the bytes that a copy reads for their digest. Its client gets no byte meanwhile, and would give up. So after
+// ratePatience the rest passes freely.
+type limitedSource struct {
+	r    *request
+	from source
+}
+
+func (s limitedSource) Read(p []byte) (int, error) {
+	if time.Since(s.r.op.Began) > ratePatience {
+		return s.from.Read(p)
+	}
+	return limitedObject(s).Read(p)
 }
 
 type limitedWriter struct {

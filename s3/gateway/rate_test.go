@@ -81,6 +81,11 @@ func TestLimitedKeyGetsSlowDownAndLeavesRoomForOthers(t *testing.T) {
 		refused(t, errOf(forged.Get("photos/k")), "SignatureDoesNotMatch")
 	}
 	has(t, ann, "photos/k", nil) // those have not spent its limit
+	var parallel sync.WaitGroup
+	for range 6 { // the last ones wait for seconds, and yet get no refusal
+		parallel.Go(func() { has(t, ann, "photos/k", nil) })
+	}
+	parallel.Wait()
 	temporary := s.assume(ann, "")
 
 	// One request that removes many keys counts as that many.

@@ -88,6 +88,7 @@ func TestNobodyElseWaitsForTheDebtOfALimitedClient(t *testing.T) {
 		})
 		for i := range 20 {
 			waiting.Go(func() { tenant.mkdir(dir, fmt.Sprint(i)) })
+			waiting.Go(func() { tenant.write(f, data[:1], int64(i)) }) // as the parts of a direct write come
 		}
 		time.Sleep(10 * time.Millisecond)
 		neighbour.atOnce("a snapshot", func() { c.snapshot("now") })
@@ -137,15 +138,15 @@ func TestRecallEndsTheWaitWithinAWriteAndSeesAllOfIt(t *testing.T) {
 			}
 		})
 		call.Wait()
-		// The next call pays, however often the neighbour looks.
+		// The next call pays, up to a bound, however often the neighbour looks.
 		over.Store(false)
 		call.Go(func() {
 			for ; !over.Load(); time.Sleep(500 * time.Millisecond) {
 				neighbour.attr(f.Ino())
 			}
 		})
-		if took := timeOf(func() { tenant.write(f, part, 0) }); took < 25*time.Second {
-			tenant.t.Errorf("the next write has waited only %v", took)
+		if took := timeOf(func() { tenant.write(f, part, 0) }); took < 14*time.Second || took > 21*time.Second {
+			tenant.t.Errorf("the next write has waited %v", took)
 		}
 		over.Store(true)
 		call.Wait()

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// An admin makes a tenant as the guide says, and its programs run into their limits. Its debt of several minutes would show in
-// each call that waited for it.
+// An admin makes a tenant as the guide says, and its programs run into their limits. Their calls would take minutes, which
+// would show in each call that waited for one.
 func TestLimitedTenantWaitsAloneAndCanBeStopped(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})
@@ -72,6 +72,9 @@ func TestLimitedTenantWaitsAloneAndCanBeStopped(t *testing.T) {
 	pageShows(t, c.browser(t, c.addrs[0]), "Rate limits", "client acme", "of 122.1 KiB/s")
 	for _, p := range programs {
 		soon("Ctrl-C", func() error { _ = p.Process.Signal(syscall.SIGINT); _ = p.Wait(); return nil })
+	}
+	if info, err := os.Stat(folder + "/flood"); err != nil || info.Size() >= 64<<20 {
+		t.Errorf("Ctrl-C has let the second call through: %v, %v", info, err)
 	}
 
 	// A waiting change holds the kernel's lock on its folder, which the mount needs to forget the names there.

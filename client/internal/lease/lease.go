@@ -39,27 +39,28 @@ type Table struct {
 	LastTerm atomic.Uint64
 	Evicting wait.Kick // too much is cached
 
-	mu        sync.Mutex
-	News      wait.News   // a pin goes, a recall ends, or the reply to a change comes
-	term      uint64      // of the leader that the client is attached to; 0: none
-	Round     uint64      // counts detach: kernel pages of an older round go
-	since     RequestTime // when the client attached
-	revoked   bool        // the leader has said since that the session has no leases
-	beats     uint32      // counts heartbeats
-	clock     replyClock
-	busy      map[dfs.Ino]int32 // changes that the leader is making
-	Acquiring map[dfs.Ino]int   // requests for exclusive leases that are under way
-	stamped   dfs.Time          // the latest time that a change in memory got
-	lateParts uint64            // counts leases that went back between two parts of a write
-	inodes    map[dfs.Ino]*Entry
-	order     order
-	names     int                // cached names of all folders
-	Evicted   []*metapb.Returned // evicted leases that the leader has not heard of
-	unevicted int                // inodes that the last round of evictions has left
-	nameless  []dfs.Ino          // without a name, to be evicted
-	kept      []*Entry           // stale folders whose changes the leader notes, the oldest first
-	former    former
-	listed    [listedMax]dfs.Ino // folders that may have a page, the oldest first
+	mu         sync.Mutex
+	News       wait.News   // a pin goes, a recall ends, or the reply to a change comes
+	term       uint64      // of the leader that the client is attached to; 0: none
+	Round      uint64      // counts detach: kernel pages of an older round go
+	since      RequestTime // when the client attached
+	revoked    bool        // the leader has said since that the session has no leases
+	beats      uint32      // counts heartbeats
+	clock      replyClock
+	busy       map[dfs.Ino]int32 // changes that the leader is making
+	Acquiring  map[dfs.Ino]int   // requests for exclusive leases that are under way
+	stamped    dfs.Time          // the latest time that a change in memory got
+	recallNews wait.News         // a recall begins
+	lateParts  uint64            // counts leases that went back between two parts of a write
+	inodes     map[dfs.Ino]*Entry
+	order      order
+	names      int                // cached names of all folders
+	Evicted    []*metapb.Returned // evicted leases that the leader has not heard of
+	unevicted  int                // inodes that the last round of evictions has left
+	nameless   []dfs.Ino          // without a name, to be evicted
+	kept       []*Entry           // stale folders whose changes the leader notes, the oldest first
+	former     former
+	listed     [listedMax]dfs.Ino // folders that may have a page, the oldest first
 }
 
 // Events joins the table to the other parts of a client. The table may hold its lock during each call.

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"sync"
 	"time"
 
 	"dfs"
@@ -37,32 +36,17 @@ func (l *Table) KeepForPart(n *Entry) bool {
 	return n.Parts != nil
 }
 
-// DelayPart keeps a lease for the next part of a write, which has come and waits for a rate limit, until done. recalled is closed
-// when a recall waits for that part. It is nil if the client keeps no lease for one.
-func (l *Table) DelayPart(ino dfs.Ino) (recalled <-chan struct{}, done func()) {
+// DelayPart is KeepForPart for a write that waits for a rate limit, and repeats this call meanwhile. It reports whether a recall
+// waits for the end of a write. next is closed when another recall begins.
+func (l *Table) DelayPart(ino dfs.Ino) (recalled bool, next <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
-	if n == nil || n.Parts == nil {
-		return nil, func() {}
+	if n != nil && n.Parts.Awaited() {
+		l.KeepForPart(n)
 	}
-	p, asked := n.Parts, make(chan struct{})
-	tell := sync.OnceFunc(func() { close(asked) })
-	delayed := &MoreParts{By: p.By, Until: time.Now().Add(delayMax), More: func() bool { tell(); return p.More() }}
-	if n.Parts = delayed; n.Recalled() {
-		tell()
-	}
-	return asked, func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if n.Parts == delayed {
-			n.Parts = AwaitParts(p.By, p.More)
-		}
-	}
+	return n != nil && n.Recalled() && (n.Parts != nil || n.Pins > 0), l.recallNews.Next()
 }
-
-// delayMax is longer than any wait for a rate limit.
-const delayMax = 24 * time.Hour
 
 // EndParts ends the wait for the next part of a write by an open file; nil: by any. A program's other changes of an inode end
 // it too, because the kernel allows them only after its writes have ended.

@@ -30,6 +30,7 @@ func (l *Table) BeginRecall(ino dfs.Ino, serial uint64) *Entry {
 	n := l.inodes[ino]
 	if n != nil {
 		n.recalls++
+		l.recallNews.Wake()
 	}
 	return n
 }

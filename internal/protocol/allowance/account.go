@@ -4,6 +4,8 @@ import (
 	"context"
 	"math"
 	"time"
+
+	"dfs"
 )
 
 // Account is the limits that count for some work, such as those of a volume and of its node. A nil Account limits nothing.
@@ -18,9 +20,26 @@ type Account struct {
 type Program interface {
 	// BeginWait is called before the request waits. The result ends when the mount does.
 	BeginWait() context.Context
-	// Stops reports whether a signal asks the program to end. The request then goes on without waiting.
-	Stops() bool
+	// Urge says whether the request may wait on.
+	Urge() Urge
 }
+
+// Urge is what a waiting request has to do.
+type Urge int
+
+// The urges.
+const (
+	Waits  Urge = iota
+	Passes      // it goes on without waiting
+	Stops       // a signal asks its program to end
+)
+
+// smallBytes is the size up to which a request that Stops still passes, so that a program which ends in good order can write
+// its last lines. A larger one fails with EINTR. Else Ctrl-C would let all of a long call through, and others would pay for it.
+const smallBytes = 128 << 10
+
+// GiveWay is asked again and again while a call waits. It says whether the call has to go on now, and when to ask at the latest.
+type GiveWay func() (now bool, change <-chan struct{})
 
 // ProgramKey is the key under which a context has its Program.
 type ProgramKey struct{}
@@ -58,9 +77,8 @@ func (a *Account) Charge(r Resource, n int) {
 	})
 }
 
-// Take waits for its turn, and counts n. It fails only when ctx ends. It ends early, and leaves the debt to the next call,
-// when giveWay is closed, which may be nil.
-func (a *Account) Take(ctx context.Context, r Resource, n int, giveWay <-chan struct{}) error {
+// Take waits for its turn, and counts n. It fails when ctx ends, and with EINTR when its Program stops. giveWay may be nil.
+func (a *Account) Take(ctx context.Context, r Resource, n int, giveWay GiveWay) error {
 	if a == nil {
 		return nil
 	}
@@ -128,8 +146,9 @@ func (a *Account) CountRequests(by int) (n int, ofKey bool) {
 	return a.limits[0].requests, a.key != nil
 }
 
-// await queues for n tokens of each limit, and waits until all that was ahead is paid for.
-func (a *Account) await(ctx context.Context, r Resource, n int, giveWay <-chan struct{}) error {
+// await queues for n tokens of each limit, and waits until all that was ahead is paid for. A call that has to go on before
+// that leaves its debt to the next ones, within the same bound as Charge.
+func (a *Account) await(ctx context.Context, r Resource, n int, giveWay GiveWay) error {
 	places := make([]float64, 0, 4)
 	late := false
 	a.each(r, func(b *bucket) {
@@ -140,16 +159,22 @@ func (a *Account) await(ctx context.Context, r Resource, n int, giveWay <-chan s
 		return nil
 	}
 	began := time.Now()
-	err := a.sleep(ctx, r, places, giveWay)
-	if err != nil {
-		a.each(r, func(b *bucket) { b.earned += float64(n) })
+	urge, err := a.sleep(ctx, r, places, giveWay)
+	if urge == Stops && n > smallBytes {
+		err = dfs.EINTR
 	}
+	a.each(r, func(b *bucket) {
+		if err != nil || r == Write && places[0]-b.earned > b.whole*debtMax.Seconds() {
+			b.earned += float64(n)
+		}
+		places = places[1:]
+	})
 	a.meter.Waited(ctx, time.Since(began))
 	return err
 }
 
-// sleep waits until the turn of a place has come in each limit.
-func (a *Account) sleep(ctx context.Context, r Resource, places []float64, giveWay <-chan struct{}) error {
+// sleep waits until the turn of a place has come in each limit, or until the call has another urge.
+func (a *Account) sleep(ctx context.Context, r Resource, places []float64, giveWay GiveWay) (Urge, error) {
 	program, _ := ctx.Value(ProgramKey{}).(Program)
 	if program != nil {
 		ctx = program.BeginWait()
@@ -160,8 +185,20 @@ func (a *Account) sleep(ctx context.Context, r Resource, places []float64, giveW
 	defer timer.Stop()
 	for {
 		left, slowest, news := a.look(r, places)
-		if left <= waitMin || program != nil && left >= lookFrom && program.Stops() {
-			return nil
+		if left <= waitMin {
+			return Passes, nil
+		}
+		if program != nil && left >= lookFrom {
+			if urge := program.Urge(); urge != Waits {
+				return urge, nil
+			}
+		}
+		var change <-chan struct{}
+		if giveWay != nil {
+			var now bool
+			if now, change = giveWay(); now {
+				return Passes, nil
+			}
 		}
 		a.meter.moveWaiter(holder, slowest)
 		holder = slowest
@@ -169,10 +206,9 @@ func (a *Account) sleep(ctx context.Context, r Resource, places []float64, giveW
 		select {
 		case <-timer.C:
 		case <-news:
-		case <-giveWay:
-			return nil
+		case <-change:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return Waits, context.Cause(ctx)
 		}
 	}
 }

@@ -2,9 +2,11 @@ package allowance
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/internal/base/virtualtime"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -47,7 +49,12 @@ type program struct {
 }
 
 func (p program) BeginWait() context.Context { return p.mount }
-func (p program) Stops() bool                { return !time.Now().Before(p.stops) }
+func (p program) Urge() Urge {
+	if time.Now().Before(p.stops) {
+		return Waits
+	}
+	return Stops
+}
 
 func TestProgramWaitsUntilItIsAskedToStop(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -56,6 +63,10 @@ func TestProgramWaitsUntilItIsAskedToStop(t *testing.T) {
 		cancel()
 		waits(ctx, t, m, 100_000, 0)
 		waits(ctx, t, m, 1, time.Minute)
+		if err := m.Own().Take(ctx, Write, 1<<20, nil); !errors.Is(err, dfs.EINTR) {
+			t.Errorf("a large write has got %v", err)
+		}
+		waits(t.Context(), t, m, 0, 940*time.Second) // only for the first one
 	})
 }
 

@@ -57,7 +57,7 @@ A rate that you do not give stays as it is, and "none" or 0 ends one.
 Rates are for each second, such as 100M, "100 MiB/s" or 1Gbit. What a cache answers is free.
 An operation is a request to the leader, a changed name or attribute, or a request to S3.
 
-Programs wait for their turn. An S3 request that would wait a second gets 503 SlowDown.
+Programs wait for their turn. An S3 request that would wait over 15 s gets 503 SlowDown.
 Clients slow themselves, so a limit stops accidents, and not a modified client.`,
 		Example: `  dfs rate set --client acme --read 200MiB --write 100MiB --operations 2000
   dfs rate set --volume shop/uploads --write 50MiB
