@@ -55,10 +55,10 @@ func TestLimitedTenantWaitsAloneAndCanBeStopped(t *testing.T) {
 			t.Errorf("%s has taken %v", what, time.Since(began))
 		}
 	}
-	programs := []*exec.Cmd{
-		start("dd if=/dev/zero of=flood bs=32M count=100"), start("dd if=/dev/zero of=direct bs=32M count=100 oflag=direct"),
-		start("dd if=large of=/dev/null bs=32M iflag=direct"), start("dd if=large of=/dev/null bs=32M"),
-	}
+	programs := []*exec.Cmd{start("dd if=/dev/zero of=flood bs=32M count=100")}
+	await("the second part of a write", func(r row) bool { return r.Total.Waited > 0 })
+	programs = append(programs, start("dd if=/dev/zero of=direct bs=32M count=100 oflag=direct"),
+		start("dd if=large of=/dev/null bs=32M iflag=direct"), start("dd if=large of=/dev/null bs=32M"))
 	await("waiting programs", func(r row) bool { return r.Now.Waited > 2.5 })
 	soon("a look at a file within a write", func() error {
 		info, err := os.Stat(folder + "/flood")
