@@ -85,6 +85,12 @@ func (m replayMount) Handle(ino dfs.Ino) (node uint64, generation uint32) {
 	return node, uint32(place.life &^ 1)
 }
 
+// HasFolder implements replay.Mount.
+func (m replayMount) HasFolder(ino dfs.Ino) bool {
+	_, known, _ := m.fs.places.find(m.fs.node(ino), entry{})
+	return known
+}
+
 // Attributes implements replay.Mount.
 func (m replayMount) Attributes(h *gofuse.InHeader, out *gofuse.AttrOut, patience time.Duration) bool {
 	fs, status := m.fs, gofuse.OK
@@ -108,9 +114,9 @@ func (m replayMount) Attributes(h *gofuse.InHeader, out *gofuse.AttrOut, patienc
 const codeSetAttr = 4 // FUSE_SETATTR
 
 // Expire implements replay.Mount.
-func (m replayMount) Expire(ctx context.Context, folder dfs.Ino, names []string) {
+func (m replayMount) Expire(ctx context.Context, folder dfs.Ino, name string) {
 	if m.fs.kernel.names.Load() {
-		m.fs.ExpireNames(ctx, folder, names)
+		m.fs.ExpireNames(ctx, folder, []string{name})
 	}
 }
 

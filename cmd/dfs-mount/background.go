@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,12 +94,26 @@ func startBackground(ctx context.Context, opts *options) error {
 		if err := machine.OrderUnmount(ctx, point); err != nil {
 			fmt.Fprintln(os.Stderr, "dfs-mount: a shutdown may unmount before the programs have ended:", err)
 		}
+		warnOfMissing(opts.notify, point)
 		return child.Process.Release()
 	case len(text) > 0:
 		_ = child.Wait()
 		return errors.New(strings.TrimSpace(string(text)))
 	}
 	return fmt.Errorf("the background process ended before it mounted: %w", child.Wait())
+}
+
+// warnOfMissing tells the terminal of the folders of notify that the new mount lacks. Its log does so too, but few read that.
+func warnOfMissing(folders []string, mountpoint string) {
+	for _, folder := range folders {
+		path := filepath.Join("/", folder)
+		if !strings.HasPrefix(path+"/", mountpoint+"/") {
+			path = filepath.Join(mountpoint, path)
+		}
+		if st, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || err == nil && !st.IsDir() {
+			fmt.Fprintf(os.Stderr, "dfs-mount: notify: %q is no folder, so it has no events until one is made. The option takes one path inside the mount, without symlinks\n", path)
+		}
+	}
 }
 
 // work serves as a worker. ready is the pipe to the process that started the mount; nil for one that

@@ -352,7 +352,19 @@ func TestNotifyFollowsItsFolders(t *testing.T) {
 		top.await(t, "DELETE in/")
 	}
 
-	// umount(8) succeeds at the first try while events flow.
+	// A deployment replaces a folder above that of the option.
+	swapped := shared.get(t).mount(t, "path=/"+name, "notify=/app/src")
+	for range 2 {
+		must(t, errors.Join(os.MkdirAll(a+"/new/src", 0o755), os.RemoveAll(a+"/old")))
+		_ = os.Rename(a+"/app", a+"/old") // at first there is none
+		must(t, os.Rename(a+"/new", a+"/app"))
+		w := newInotify(t, swapped.dir, "app/src")
+		must(t, writeSynced(a+"/app/src/f", nil))
+		_ = os.Mkdir(a+"/old/src/wake", 0o755) // spares the test the end of a long poll
+		w.await(t, "CLOSE_WRITE app/src/f")
+	}
+
+	// umount(8) succeeds while events flow.
 	mkdir(t, a+"/in")
 	top.await(t, "CREATE in/")
 	w := newInotify(t, m.dir, "in")
@@ -376,6 +388,38 @@ func inChange(pid int) bool {
 	})
 }
 
+// takeRequest reads the next request of a stopped worker, as the worker may do just before it dies. No signal ends that call any
+// more, and the next worker gets it. It reports whether the request changes a name.
+func takeRequest(t *testing.T, worker int) bool {
+	t.Helper()
+	const connection = 5 // the descriptor in a worker that has taken over
+	var name unix.Utsname
+	var major, minor int
+	must(t, unix.Uname(&name))
+	_, _ = fmt.Sscanf(string(name.Release[:]), "%d.%d", &major, &minor)
+	to, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", worker, connection))
+	if major*100+minor < 609 || to != "/dev/fuse" { // an older kernel would not send it again
+		return false
+	}
+	if eventually(time.Second, "the worker to stop", func() error { return unless(stopped(worker), "it runs") }) != nil {
+		return false
+	}
+	process, err := unix.PidfdOpen(worker, 0)
+	must(t, err)
+	defer unix.Close(process)
+	fd, err := unix.PidfdGetfd(process, connection, 0)
+	must(t, err)
+	defer unix.Close(fd)
+	if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 20); n != 1 {
+		return false
+	}
+	request := make([]byte, 2<<20)
+	_, err = unix.Read(fd, request)
+	const mknod, rmdir, rename2 = 8, 11, 45
+	op := binary.NativeEndian.Uint32(request[4:])
+	return err == nil && (op >= mknod && op <= rmdir || op == rename2)
+}
+
 // Each name that is removed or renamed here exists again by the time of its replay. So a replayed call that took effect would
 // destroy a file, or bring a removed one back.
 func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
@@ -389,7 +433,7 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 	mountOn(t, "tmpfs", b+"/point/below", "tmpfs", 0)
 	w := newInotify(t, b, ".")
 
-	want, midway := map[string]string{}, 0
+	want, midway, resent := map[string]string{}, 0, 0
 	var slowest atomic.Int64
 	change := func(err error, began time.Time) {
 		t.Helper()
@@ -422,7 +466,9 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 		child := childOf(worker)
 		for try := 0; try < 20; try++ {
 			if must(t, unix.Kill(worker, unix.SIGSTOP)); inChange(child) {
-				midway++
+				if midway++; i%5 != 4 && takeRequest(t, worker) {
+					resent++
+				}
 				break
 			}
 			must(t, unix.Kill(worker, unix.SIGCONT))
@@ -449,5 +495,5 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 			t.Fatalf("after takeover %d the folder has %v, want %v; the mount below is there: %v", i, got, want, mounted(b+"/point/below"))
 		}
 	}
-	t.Logf("%d takeovers, %d of them in the middle of a replayed change; eight changes took %v at most", kills, midway, time.Duration(slowest.Load()))
+	t.Logf("%d takeovers, %d of them in the middle of a replayed change, %d with that very request sent again; eight changes took %v at most", kills, midway, resent, time.Duration(slowest.Load()))
 }

@@ -64,6 +64,10 @@ func TestNotifyWakesInotifywait(t *testing.T) {
 	w.says(t, "DELETE "+b+"/scan.")
 	must(t, os.WriteFile(a+"/renamed/f", []byte("f"), 0o644))
 	w.says(t, "CLOSE_WRITE,CLOSE "+b+"/renamed/f.")
+	must(t, errors.Join(os.Mkdir(a+"/outer", 0o755), os.WriteFile(a+"/mark", []byte("m"), 0o644)))
+	w.says(t, "CLOSE_WRITE,CLOSE "+b+"/mark.")
+	must(t, errors.Join(os.Rename(a+"/renamed", a+"/outer/renamed"), os.WriteFile(a+"/outer/renamed/g", []byte("g"), 0o644)))
+	w.says(t, "CLOSE_WRITE,CLOSE "+b+"/outer/renamed/g.")
 }
 
 func TestNotifyWakesTail(t *testing.T) {

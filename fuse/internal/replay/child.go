@@ -27,7 +27,7 @@ const (
 
 	create // Name in the folder: IN_CREATE
 	remove // Name in the folder: IN_DELETE
-	rename // Name to NewName in the folder: IN_MOVED_FROM, IN_MOVED_TO
+	rename // Name in the folder to NewName there, or with Across in the folder that is open as the file: IN_MOVED_FROM, IN_MOVED_TO
 
 	modify     // the file: IN_MODIFY
 	closeWrite // the file: IN_OPEN, IN_CLOSE_WRITE
@@ -38,7 +38,7 @@ const (
 type order struct {
 	Call          call
 	Name, NewName string
-	IsDir         bool
+	IsDir, Across bool
 	Node          uint64
 	Generation    uint32
 }
@@ -102,7 +102,11 @@ func (c *child) do(o *order) (err error) {
 		}
 		return unix.Unlinkat(c.folder, o.Name, 0)
 	case rename:
-		return unix.Renameat2(c.folder, o.Name, c.folder, o.NewName, unix.RENAME_NOREPLACE)
+		target := c.folder
+		if o.Across {
+			target = c.file
+		}
+		return unix.Renameat2(c.folder, o.Name, target, o.NewName, unix.RENAME_NOREPLACE)
 	case modify:
 		return unix.UtimesNano(c.path(), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Nsec: unix.UTIME_NOW}})
 	case closeWrite:

@@ -94,8 +94,8 @@ func (r *Replayer) disappear(ctx context.Context, e *client.Event, name entry) e
 	return r.pretend(ctx, e, remove, name)
 }
 
-// move replays a rename. Between two folders it is a removal and a creation: a rename would hold the lock of one folder, and
-// that of all renames, while it waits for the other folder.
+// move replays a rename. A call between two folders holds the lock of all renames while it waits for theirs. So it is kept for
+// folders that may have watches, whose paths only a true pair corrects. Else the move is a removal and a creation.
 func (r *Replayer) move(ctx context.Context, e *client.Event, from, to entry) error {
 	carried := false // the kernel has the folder, with all that programs use below it
 	if e.Type == dfs.TypeDir {
@@ -113,10 +113,10 @@ func (r *Replayer) move(ctx context.Context, e *client.Event, from, to entry) er
 		}
 	}
 	err := errLive
-	if from.folder == to.folder {
+	if from.folder == to.folder || carried {
 		err = r.pretend(ctx, e, rename, from, to)
 	}
-	if errors.Is(err, errLive) {
+	if errors.Is(err, errLive) || errors.Is(err, errUnknown) {
 		if err = unlessVoid(r.disappear(ctx, e, from)); err == nil {
 			err = r.appear(ctx, e, to, true)
 		}
@@ -151,30 +151,37 @@ func (r *Replayer) touch(ctx context.Context, e *client.Event, name entry, c cal
 	return r.run(ctx, &script{order: order{Call: c, IsDir: e.Type == dfs.TypeDir}, ino: e.Ino})
 }
 
-// pretend makes a call about one or two names of a folder, with lies about them. It fails with errLive if it may not tell them.
+// pretend makes a call about one or two names, with lies about them. It fails with errLive if it may not tell them.
 func (r *Replayer) pretend(ctx context.Context, e *client.Event, c call, names ...entry) error {
 	folder := names[0].folder
 	if err := r.openFolder(ctx, folder); err != nil {
 		return err
 	}
 	o := order{Call: c, Name: names[0].name, IsDir: e.Type == dfs.TypeDir, Node: throwaway}
-	all := []string{o.Name}
 	if c == rename {
-		o.NewName = names[1].name
-		all = append(all, o.NewName)
+		o.NewName, o.Across = names[1].name, names[1].folder != folder
 	}
 	return r.persist(ctx, folder, func(patience time.Duration) error {
 		r.names.watch(names) // first, so that no lookup falls between the check and the lie
 		for _, name := range names {
-			if err := r.checkFree(ctx, name); err != nil {
+			if r.mayCarryMounts(e, name) {
+				return errLive
+			} else if err := r.checkFree(ctx, name); err != nil {
+				return err
+			}
+		}
+		if o.Across {
+			if err := r.open(ctx, openByHandle, names[1].folder); err != nil {
 				return err
 			}
 		}
 		r.generation++
 		o.Generation = r.generation
-		err := r.run(ctx, &script{order: o, folder: folder, ino: e.Ino, patience: patience})
-		if isErrno(err) {
-			r.cfg.Mount.Expire(ctx, folder, all) // the kernel may have answered from its cache
+		err := r.run(ctx, &script{order: o, lies: names, ino: e.Ino, patience: patience})
+		if isErrno(err) { // the kernel may have answered from its cache
+			for _, name := range names {
+				r.cfg.Mount.Expire(ctx, name.folder, name.name)
+			}
 		}
 		return err
 	})
@@ -202,6 +209,17 @@ func isErrno(err error) bool {
 }
 
 func isGone(err error) bool { return errors.Is(err, dfs.ENOENT) || errors.Is(err, dfs.ESTALE) }
+
+// mayCarryMounts reports whether the kernel may have a folder with mounts at a name. Even if another mount has moved that folder
+// away, they last until somebody looks up the old name. Only the folder's own end lets them go.
+func (r *Replayer) mayCarryMounts(e *client.Event, name entry) bool {
+	ino := r.names.inodeAt(name)
+	if _, given := r.names.has(name, e.Ino); ino == 0 && !given {
+		ino = e.Ino // from an earlier process, if the kernel has it at all
+	}
+	ends := ino == e.Replaced || ino == e.Ino && e.Kind == client.Removed
+	return ino != 0 && !ends && r.cfg.Mount.HasFolder(ino) && caller.MayLeadToMount(name.name)
+}
 
 // checkFree fails with errLive if the kernel may have a name with the inode that it leads to.
 func (r *Replayer) checkFree(ctx context.Context, name entry) error {
@@ -275,6 +293,9 @@ func (r *Replayer) holdReal(ctx context.Context, ino dfs.Ino, name entry) error 
 		return errElsewhere
 	} else if err != nil {
 		return err
+	}
+	if r.names.inodeAt(name) == ino && attr.IsDir() { // a lookup would detach its mounts if it has moved just now
+		return r.open(ctx, openByHandle, ino)
 	}
 	node, generation := r.cfg.Mount.Handle(ino)
 	err = r.run(ctx, &script{order: order{Call: openByName, Name: name.name, Node: node, Generation: generation}})

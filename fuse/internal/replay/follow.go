@@ -17,7 +17,6 @@ import (
 const (
 	retryFirst = 20 * time.Millisecond
 	retryMax   = 5 * time.Second
-	findEvery  = time.Second           // the folders are looked up by their paths again
 	idleMax    = 30 * time.Second      // then the child ends, because a node of Kubernetes may have a hundred mounts
 	watchMax   = 20 * time.Millisecond // for a program to watch a new folder
 )
@@ -25,9 +24,8 @@ const (
 // top is the deepest existing folder that has all the folders of Config in it. One reader of the feed follows it, so those
 // folders may come and go.
 type top struct {
-	ino   dfs.Ino
-	path  string // from the root
-	found time.Time
+	ino  dfs.Ino
+	path string // from the root
 }
 
 // Prepare comes before a new mount serves, so that no later change is missed. It returns the folders that do not exist yet.
@@ -66,7 +64,7 @@ func within(name, folder string) bool {
 
 // find returns the deepest folder that exists on a path.
 func (r *Replayer) find(ctx context.Context, folder string) (top, error) {
-	t := top{ino: r.cfg.Root, path: ".", found: time.Now()}
+	t := top{ino: r.cfg.Root, path: "."}
 	if folder == "." {
 		return t, nil
 	}
@@ -100,7 +98,7 @@ func (r *Replayer) follow(ctx context.Context) {
 		} else if ctx.Err() == nil {
 			r.cfg.Mount.Complain(err)
 			wait.For(ctx, pause)
-			t.found, pause = time.Time{}, min(2*pause, retryMax)
+			t, pause = top{}, min(2*pause, retryMax)
 		}
 	}
 }
@@ -108,44 +106,44 @@ func (r *Replayer) follow(ctx context.Context) {
 // read waits for events, and returns those that may concern a program here.
 func (r *Replayer) read(ctx context.Context, t *top) (events []client.Event, next client.Cursor, err error) {
 	after := r.cfg.State.Cursor()
-	rescan := func() []client.Event { return []client.Event{{Kind: client.Rescan, Ino: t.ino, Cursor: after}} }
-	if time.Since(t.found) > findEvery {
-		now, err := r.find(ctx, common(r.cfg.Folders))
-		if err != nil {
+	if t.ino == 0 {
+		if *t, err = r.find(ctx, common(r.cfg.Folders)); err != nil {
 			return nil, "", err
 		}
-		// A folder that has taken the place of the last one may have had changes before this reader noticed.
-		replaced := t.ino != 0 && now.ino != t.ino && within(t.path, now.path) && within(now.path, t.path)
-		if *t = now; replaced {
-			return rescan(), after, nil
-		}
 	}
-	page, err := r.cfg.FS.Events(ctx, r.cfg.Cred, t.ino, client.EventQuery{After: after, Others: true})
-	switch {
-	case isGone(err) && t.ino != r.cfg.Root:
-		*t = top{}
-		return nil, after, wait.Pause(ctx, retryFirst)
-	case errors.Is(err, dfs.EINVAL) && after != "":
+	read := *t
+	page, err := r.cfg.FS.Events(ctx, r.cfg.Cred, read.ino, client.EventQuery{After: after, Others: true})
+	if errors.Is(err, dfs.EINVAL) && after != "" {
 		return nil, "", nil
+	} else if err != nil && !isGone(err) {
+		return nil, "", err
+	}
+	now, findErr := r.find(ctx, common(r.cfg.Folders))
+	if findErr != nil {
+		return nil, "", findErr
+	}
+	switch *t = now; {
+	case now.ino != read.ino && within(read.path, now.path): // the folder is gone or replaced, so the page lacks what has happened at its path
+		return nil, after, nil
 	case err != nil:
 		return nil, "", err
 	case after == "":
-		return rescan(), page.Cursor, nil
+		return []client.Event{{Kind: client.Rescan, Ino: read.ino}}, page.Cursor, nil
 	}
 	wanted := func(name client.EventName) bool {
-		return name.Path != "" && slices.ContainsFunc(r.cfg.Folders, func(f string) bool { return within(path.Join(t.path, name.Path), f) })
+		return name.Path != "" && slices.ContainsFunc(r.cfg.Folders, func(f string) bool { return within(path.Join(read.path, name.Path), f) })
 	}
 	for _, e := range page.Events {
 		switch {
 		case e.Kind == client.Rescan && !wanted(e.EventName): // it may be about a folder above the wanted ones
 			for _, folder := range r.cfg.Folders {
-				if below, err := r.find(ctx, folder); err == nil && within(folder, path.Join(t.path, e.Path)) {
+				if below, err := r.find(ctx, folder); err == nil && within(folder, path.Join(read.path, e.Path)) {
 					events = append(events, client.Event{Kind: client.Rescan, Ino: below.ino, Cursor: e.Cursor})
 				}
 			}
 		case (wanted(e.EventName) || wanted(e.From)) && !slices.Contains(r.cfg.Earlier, e.Session):
 			if e.Path == "." {
-				e.Ino = t.ino
+				e.Ino = read.ino
 			}
 			events = append(events, e)
 		}

@@ -139,6 +139,13 @@ func (n *names) has(e entry, ino dfs.Ino) (has, given bool) {
 	return p == anywhere || p == n.placeOf(e), given
 }
 
+// inodeAt returns the inode with one name that the kernel has last got at an entry; 0: none.
+func (n *names) inodeAt(e entry) dfs.Ino {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.at[n.placeOf(e)]
+}
+
 // mayHave reports whether this process may have given the kernel any inode at an entry.
 func (n *names) mayHave(e entry) bool {
 	n.mu.Lock()

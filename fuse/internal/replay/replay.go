@@ -18,10 +18,12 @@ import (
 type Mount interface {
 	// Handle returns the kernel's name of an inode.
 	Handle(ino dfs.Ino) (node uint64, generation uint32)
+	// HasFolder reports whether an inode is a folder that the kernel knows, also from an earlier process.
+	HasFolder(ino dfs.Ino) bool
 	// Attributes answers a GETATTR or a SETATTR with the true attributes, and changes nothing. It fails after patience.
 	Attributes(h *gofuse.InHeader, out *gofuse.AttrOut, patience time.Duration) bool
-	// Expire makes the kernel ask for these names before it uses them again.
-	Expire(ctx context.Context, folder dfs.Ino, names []string)
+	// Expire makes the kernel ask for a name before it uses it again.
+	Expire(ctx context.Context, folder dfs.Ino, name string)
 	// Complain logs a failure, unless it has just logged one.
 	Complain(err error)
 }

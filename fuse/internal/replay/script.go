@@ -2,6 +2,7 @@ package replay
 
 import (
 	"bytes"
+	"slices"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -45,7 +46,7 @@ const refused = gofuse.Status(unix.ENOMEM)
 // script is an order, and what the mount needs to answer its requests.
 type script struct {
 	order
-	folder   dfs.Ino       // whose names it lies about; 0: it tells no lie
+	lies     []entry       // Name and NewName, if it lies about them
 	ino      dfs.Ino       // of the event
 	patience time.Duration // for true attributes
 	answered atomic.Bool   // the kernel has got the throwaway node, or has asked for the marker
@@ -78,7 +79,7 @@ func (r *Replayer) answer(s *script, h *gofuse.InHeader, args []byte) (body []by
 	switch op := h.Opcode; {
 	case op == opGetXattr:
 		return s.getXattr(h, nameIn(args, unsafe.Sizeof(gofuse.GetXAttrIn{})-unsafe.Sizeof(*h)))
-	case s.folder == 0 && s.Call <= openByName: // the call is a walk like that of any program
+	case s.lies == nil && s.Call <= openByName: // the call is a walk like that of any program
 		if op == opLookup && nameIn(args, 0) == "." {
 			return nil, gofuse.ENOENT, true // the kernel does not know the inode of a handle, so nobody watches it
 		}
@@ -125,13 +126,14 @@ func (s *script) getXattr(h *gofuse.InHeader, name string) (body []byte, status 
 
 // lookup tells the lie: the name is as it was before the change.
 func (r *Replayer) lookup(s *script, h *gofuse.InHeader, name string) ([]byte, gofuse.Status) {
-	if s.folder == 0 || name != s.Name && name != s.NewName {
+	i := slices.IndexFunc(s.lies, func(e entry) bool {
+		node, _ := r.cfg.Mount.Handle(e.folder)
+		return h.NodeId == node && name == e.name
+	})
+	if i < 0 || !r.names.deny(s.lies[i]) {
 		return nil, refused
 	}
-	if node, _ := r.cfg.Mount.Handle(s.folder); h.NodeId != node || !r.names.deny(entry{s.folder, name}) {
-		return nil, refused
-	}
-	if s.Call == create || name == s.NewName {
+	if s.Call == create || i == 1 {
 		return nil, gofuse.ENOENT
 	}
 	s.answered.Store(true)
