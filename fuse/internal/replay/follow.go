@@ -96,7 +96,9 @@ func (r *Replayer) follow(ctx context.Context) {
 				r.endChild()
 			}
 		} else if ctx.Err() == nil {
-			r.cfg.Mount.Complain(err)
+			if pause > 8*retryFirst { // the first attempts also fail during an unmount
+				r.cfg.Mount.Complain(err)
+			}
 			wait.For(ctx, pause)
 			t, pause = top{}, min(2*pause, retryMax)
 		}
