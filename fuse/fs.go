@@ -193,10 +193,7 @@ type fileHandle struct {
 func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
 	h := &fileHandle{File: f, direct: flags&unix.O_DIRECT != 0, slot: -1}
 	h.calls.Closed = &fs.yielding
-	h.calls.Probe = func() {
-		defer fs.client.Rates().Unblock()() // the next call may hold the lock while it waits for a rate limit
-		fs.passLock(fs.base, fs.node(f.Ino()))
-	}
+	h.calls.Probe = func() { fs.passLock(fs.base, fs.node(f.Ino())) }
 	return h
 }
 

@@ -2,6 +2,8 @@ package fuse
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"dfs/fuse/internal/caller"
 	"dfs/internal/protocol/allowance"
@@ -20,8 +22,29 @@ var awaitsRate = [opCount]bool{
 
 // awaitRate waits until the mount's earlier operations are paid for. It fails only when the mount ends, and then so does the request.
 func (r *request) awaitRate() {
-	if awaitsRate[r.kind] {
-		_ = r.fs.client.Rates().Own().Take(r, allowance.Operations, 0, nil)
+	account := r.fs.client.Rates().Own()
+	if account == nil || !awaitsRate[r.kind] {
+		return
+	}
+	if locksFile[r.kind] && account.Saved(allowance.Operations) < 0 {
+		r.fs.endWritesOf(r.pid)
+	}
+	_ = account.Take(r, allowance.Operations, 0, nil)
+}
+
+// locksFile has the requests that may hold the kernel's lock on a file. The next write asks for an extended attribute under it.
+var locksFile = [opCount]bool{
+	opGetXattr: true, opSetXattr: true, opRemoveXattr: true, opSetAttr: true, opFallocate: true, opCopyFileRange: true,
+	opUnlink: true, opRename: true, opLink: true,
+}
+
+// endWritesOf notes that a thread is in no write any more. Else a recall would need the file's lock to learn that.
+func (fs *fileSystem) endWritesOf(thread uint32) {
+	fs.mu.RLock()
+	handles := slices.Collect(maps.Values(fs.files))
+	fs.mu.RUnlock()
+	for _, h := range handles {
+		h.endWrite(thread)
 	}
 }
 
