@@ -377,14 +377,13 @@ func TestNotifyFollowsItsFolders(t *testing.T) {
 	must(t, eventually(eventsWithin, "the child to end", func() error { return unless(child != 0 && unix.Kill(child, 0) != nil, "it is process %d", child) }))
 }
 
-// inChange reports whether a thread of a process is in a system call that would change a name.
+// inChange reports whether a thread of a process waits for the reply to a request that would destroy a name.
 func inChange(pid int) bool {
-	calls, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/syscall", pid))
-	return slices.ContainsFunc(calls, func(path string) bool {
+	time.Sleep(300 * time.Microsecond) // until it has sent its next request
+	stacks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stack", pid))
+	return slices.ContainsFunc(stacks, func(path string) bool {
 		text, _ := os.ReadFile(path)
-		var number int
-		_, _ = fmt.Sscan(string(text), &number)
-		return slices.Contains([]int{unix.SYS_UNLINKAT, unix.SYS_RENAMEAT2, unix.SYS_MKNODAT, unix.SYS_MKDIRAT}, number)
+		return bytes.Contains(text, []byte("fuse_unlink")) || bytes.Contains(text, []byte("fuse_rename"))
 	})
 }
 
@@ -460,11 +459,11 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 
 		// The signal comes after some of the 27 changes of names, and if possible in the middle of one.
 		worker := m.worker()
-		for skip, end := 1+r.IntN(20), time.Now().Add(eventsWithin); len(w.read()) < skip && time.Now().Before(end); {
+		for skip, end := 1+r.IntN(5), time.Now().Add(eventsWithin); len(w.read()) < skip && time.Now().Before(end); {
 			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(w.fd), Events: unix.POLLIN}}, 100)
 		}
 		child := childOf(worker)
-		for try := 0; try < 20; try++ {
+		for try := 0; try < 200 && !slices.Contains(w.read(), "CREATE end"+round+"/"); try++ {
 			if must(t, unix.Kill(worker, unix.SIGSTOP)); inChange(child) {
 				if midway++; i%5 != 4 && takeRequest(t, worker) {
 					resent++
@@ -472,7 +471,7 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 				break
 			}
 			must(t, unix.Kill(worker, unix.SIGCONT))
-			time.Sleep(time.Duration(r.IntN(200)) * time.Microsecond)
+			time.Sleep(time.Duration(r.IntN(50)) * time.Microsecond)
 		}
 		if i%5 == 3 && child != 0 {
 			_ = unix.Kill(child, unix.SIGKILL)
@@ -495,5 +494,5 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 			t.Fatalf("after takeover %d the folder has %v, want %v; the mount below is there: %v", i, got, want, mounted(b+"/point/below"))
 		}
 	}
-	t.Logf("%d takeovers, %d of them in the middle of a replayed change, %d with that very request sent again; eight changes took %v at most", kills, midway, resent, time.Duration(slowest.Load()))
+	t.Logf("%d takeovers, %d of them in a replayed removal or rename, %d with that very request sent again; eight changes took %v at most", kills, midway, resent, time.Duration(slowest.Load()))
 }
