@@ -105,7 +105,7 @@ func (a *Account) BeginRead(ctx context.Context, n int) error {
 func (a *Account) EndRead(n int) {
 	a.each(Read, func(b *bucket) {
 		if b.earned += float64(n); b.share > 0 {
-			a.meter.news.Wake() // +checklocksignore: each holds the lock
+			a.meter.news.Wake()
 		}
 	})
 }

@@ -1,6 +1,10 @@
 // Package webhooks is the leader's part of S3 notifications. It keeps the webhooks that admins have added, and for each
 // bucket that uses one a subscription: the cursor up to which the receiver has acknowledged the change feed. Gateways
 // do the posting (s3/webhook), and report here. docs/internals/webhooks.md explains the whole.
+//
+// Lock order:
+//
+//	meta/raft/replica.Node.use, meta/store.Store.mu > Leader.mu
 package webhooks
 
 import (
