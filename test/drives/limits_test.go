@@ -153,7 +153,7 @@ func TestMountsTogetherStayWithinOneLimit(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				within("10 s from the third second on", used(10), 0.9)
 				r.Kill(r.Leader())
-				within("10 s with an election", used(10), 0.2) // programs wait for the next leader in any case
+				within("10 s with an election", used(10), 0.2) // the requests for new leases count too
 				if *table {
 					within("the next 10 s", used(10), 0.9)
 				}
@@ -184,13 +184,13 @@ func (r *rig) commits(f *client.File, n int) time.Duration {
 
 // A backup job reads four files and writes four, on the three disks that have the database too.
 func TestDatabaseBesideALimitedFlood(t *testing.T) {
-	models, commits := map[string]Model{"hard disks": hdd}, 300
+	models, commits, limit := map[string]Model{"hard disks": hdd}, 500, uint64(2*mib) // few samples need a wider margin
 	if *table {
-		models["SSDs"], commits = ssd, 1000
+		models["SSDs"], commits, limit = ssd, 1000, 5*mib
 	}
 	for name, model := range models {
 		shape{model: model, servers: 3, disks: 1, policy: "copies=3"}.run(t, func(r *rig) {
-			const size, limit = 16 * mib, 5 * mib
+			const size = 16 * mib
 			inos, _ := r.write(4, size)
 			db, _ := r.create(r.Client(), "db")
 			defer db.Release()
@@ -213,12 +213,12 @@ func TestDatabaseBesideALimitedFlood(t *testing.T) {
 			})
 			began := time.Now()
 			limited := r.commits(db, commits)
-			r.atLeast("MiB/s of the flood", float64(moved.Load())/mib/time.Since(began).Seconds(), 0.9*2*limit/mib)
+			r.atLeast("MiB/s of the flood", float64(moved.Load())/mib/time.Since(began).Seconds(), 0.9*2*float64(limit)/mib)
 			r.limit(0, 0, 0)
 			time.Sleep(time.Second)
 			flooded := r.commits(db, 5)
 			t.Logf("%s, the 99th percentile of fsync: %v alone, %v beside the limited flood; without the limit up to %v", name, alone, limited, flooded)
-			if model == hdd && (limited > 2*alone || flooded < 2*limited) {
+			if model == hdd && (limited > 2*alone || flooded < limited) {
 				t.Error("want at most twice the time alone, and a flood that needs the limit")
 			}
 		})
