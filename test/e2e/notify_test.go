@@ -213,7 +213,7 @@ func TestNotifyRaisesTheEventsOfExt4(t *testing.T) {
 // holdBack keeps the child of a mount from its next call, so that programs get ahead of the events.
 func holdBack(t *testing.T, m *mount, w *inotify, a string) (release func()) {
 	t.Helper()
-	must(t, writeSynced(a+"/wake", nil))
+	must(t, writeSynced(a+"/wake", []byte("up")))
 	w.await(t, "CLOSE_WRITE wake")
 	child := childOf(m.worker())
 	if child == 0 {
@@ -441,7 +441,7 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range kills {
-		round := fmt.Sprint(i)
+		round, release := fmt.Sprint(i), holdBack(t, m, w, a) // else the replays would keep up
 		for _, name := range []string{"f", "g", "h"} {
 			path, began := filepath.Join(a, name+round), time.Now()
 			change(errors.Join(os.WriteFile(path, nil, 0o644), os.Remove(path), os.WriteFile(path, nil, 0o644), os.Rename(path, path+"-gone"),
@@ -459,6 +459,7 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 
 		// The signal comes after some of the 27 changes of names, and if possible in the middle of one.
 		worker := m.worker()
+		release()
 		for skip, end := 1+r.IntN(5), time.Now().Add(eventsWithin); len(w.read()) < skip && time.Now().Before(end); {
 			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(w.fd), Events: unix.POLLIN}}, 100)
 		}
@@ -486,7 +487,7 @@ func TestNotifyChangesNothingWhateverIsKilled(t *testing.T) {
 		must(t, err)
 		got := map[string]string{}
 		for _, e := range entries {
-			if text, _ := os.ReadFile(filepath.Join(a, e.Name())); e.Name() != "point" {
+			if text, _ := os.ReadFile(filepath.Join(a, e.Name())); e.Name() != "point" && e.Name() != "wake" {
 				got[e.Name()] = string(text)
 			}
 		}
