@@ -102,7 +102,7 @@ func openReleased(t *testing.T, archive string) (c *cluster, admins []string) {
 	must(t, runLine(inside(holder, "ip", "link", "set", "lo", "up")))
 	here := &host{ip: "127.0.0.1", holder: holder}
 	c = &cluster{dir: dir, hosts: &hosts{all: map[string]*host{"admin": here, "mount-1": here}}}
-	c.expected = []string{"BACKUP_LATE", "MIRROR_LATE"} // no round has run since the data was written
+	c.expected = []string{"BACKUP_LATE", "MIRROR_LATE", "WEBHOOK_GAP"} // no round has run since the data was written, and the feed has not outlasted the masters
 	c.endWith(t)
 	masters, err := os.ReadFile(filepath.Join(dir, "masters"))
 	must(t, err)
