@@ -42,6 +42,13 @@ const (
 
 // Event is a change as the command knows it: by inodes, without paths. No row has it. Package feed keeps events for a while.
 type Event struct {
+	EventFacts
+	Name          string // see EventFacts.Folder
+	*EventDetails        // never nil; most events share NoDetails
+}
+
+// EventFacts is the part of an event that has no pointers.
+type EventFacts struct {
 	Kind     EventKind
 	Flags    EventFlags
 	Type     uint32
@@ -57,10 +64,7 @@ type Event struct {
 	// A change of a name has Folder and Name. A change of a file has one of its backlinks as Folder and Hash, which saves the
 	// command a read. A change of a folder has neither.
 	Folder dfs.Ino
-	Name   string
 	Hash   uint64
-
-	*EventDetails // never nil; most events share NoDetails
 }
 
 // EventDetails is what few events have.

@@ -96,7 +96,7 @@ func (tx *tx) noteEvents(rep Reply) error {
 	case *Closed:
 		return tx.noteClosed(op)
 	case *Purge:
-		tx.notes.Events = append(tx.notes.Events, Event{Kind: EventPurged, EventDetails: NoDetails})
+		tx.notes.Events = append(tx.notes.Events, Event{EventFacts: EventFacts{Kind: EventPurged}, EventDetails: NoDetails})
 		return nil
 	case *Publish:
 		return tx.notePublish(op, rep)
@@ -243,10 +243,10 @@ func (tx *tx) noteAtEachName(kind EventKind, in *row.Inode, uid uint32) error {
 // event adds an event without a place. The result is valid until the next one is added.
 func (tx *tx) event(kind EventKind, in *row.Inode) (_ *Event, err error) {
 	n, c := tx.notes, tx.c
-	n.Events = append(n.Events, Event{
+	n.Events = append(n.Events, Event{EventDetails: NoDetails, EventFacts: EventFacts{
 		Kind: kind, Type: in.Type(), UID: c.Cred.UID, Nanos: c.Time.Time().UnixNano(), Session: c.Session,
-		Ino: in.Ino, Size: in.Size, Written: in.Written, EventDetails: NoDetails,
-	})
+		Ino: in.Ino, Size: in.Size, Written: in.Written,
+	}})
 	e, digest := &n.Events[len(n.Events)-1], in.S3.Digest
 	if in.S3.DigestRow {
 		digest, err = (&KeyReader{V: tx.v}).Digest(in)

@@ -16,8 +16,8 @@ type point struct {
 	position uint32
 }
 
-func before(e *meta.Event) point { return point{e.Index, e.Position} }
-func after(e *meta.Event) point  { return point{e.Index, e.Position + 1} }
+func before(e *meta.EventFacts) point { return point{e.Index, e.Position} }
+func after(e *meta.EventFacts) point  { return point{e.Index, e.Position + 1} }
 
 // afterEntry is the point behind all events up to an index.
 func afterEntry(index uint64) point { return point{index: index + 1} }

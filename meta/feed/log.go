@@ -30,21 +30,19 @@ type Log struct {
 	count   uint64 // numbers the batches. It skips one where events are missing
 
 	// The events that a reader must undo to get from today's rows to an earlier moment, by inode, in order.
+	// Only readers need them, so the first one lists what has come since the last. A follower never does.
 	renames turns // the inode has lost a name; or it is a folder that has got one
 	rights  turns // the folder has got other rights, or is gone
+	listed  int   // so many of the batches are in these tables
 }
 
-type turns map[dfs.Ino][]*meta.Event
+type turns map[dfs.Ino][]turn
 
-// batch is the events of one commit of the store. They never change.
-type batch struct {
-	number uint64
-	events []meta.Event
-	placed atomic.Pointer[placed] // nil: no reader has needed it yet
-	bytes  int                    // guarded by Log.mu; 0: the log has dropped it
+// turn is an event of a batch.
+type turn struct {
+	*batch
+	i int
 }
-
-func (b *batch) end() point { return after(&b.events[len(b.events)-1]) }
 
 // NewLog returns an empty log of at most so many bytes.
 func NewLog(bytes int) *Log {
@@ -71,7 +69,7 @@ func (l *Log) Append(events []meta.Event) {
 		}
 		l.emptyLocked()
 		if last := lastChange(events[:i]); last != nil { // a reader that has had all events misses nothing
-			l.floor = after(last)
+			l.floor = after(&last.EventFacts)
 		}
 		events = events[i+1:]
 		break
@@ -80,12 +78,11 @@ func (l *Log) Append(events []meta.Event) {
 		return
 	}
 	l.count++
-	b := &batch{number: l.count, events: slices.Clone(events), bytes: batchBytes}
-	for i := range b.events {
-		e := &b.events[i]
-		b.bytes += bytesOf(e)
-		for table, ino := range l.turnsOf(e) {
-			table[ino] = append(table[ino], e)
+	b := newBatch(l.count, events)
+	b.bytes = batchBytes
+	for i := range events {
+		b.bytes += bytesOf(&events[i])
+		for range l.turnsOf(&events[i]) {
 			b.bytes += turnBytes
 		}
 	}
@@ -120,14 +117,14 @@ func (l *Log) Bytes() int {
 
 // What the parts of a log take on the heap, about.
 const (
-	batchBytes  = 192
-	turnBytes   = 80
+	batchBytes  = 224
+	turnBytes   = 88
 	folderBytes = int(unsafe.Sizeof(folder{}) + unsafe.Sizeof(meta.Permissions{}))
 )
 
 // bytesOf counts an event with its place, so that a reader who finds the places of old events does not push them out.
 func bytesOf(e *meta.Event) int {
-	n := int(unsafe.Sizeof(*e)+unsafe.Sizeof(places{})) + len(e.Name)
+	n := int(unsafe.Sizeof(record{})+unsafe.Sizeof(places{})) + len(e.Name)
 	if e.EventDetails != meta.NoDetails {
 		n += int(unsafe.Sizeof(*e.EventDetails)) + len(e.From.Name) + len(e.ETag) + len(e.Long)
 	}
@@ -170,16 +167,38 @@ func (l *Log) emptyLocked() {
 // +checklocks:l.mu
 func (l *Log) dropLocked() {
 	b := l.batches[0]
-	for i := range b.events {
-		for table, ino := range l.turnsOf(&b.events[i]) {
+	if l.listed > 0 {
+		l.unlistLocked(b)
+	}
+	l.batches[0] = nil
+	l.batches, l.floor, l.bytes, b.bytes = l.batches[1:], b.end(), l.bytes-b.bytes, 0
+}
+
+// listLocked adds the batches to the tables that they lack.
+//
+// +checklocks:l.mu
+func (l *Log) listLocked() {
+	for _, b := range l.batches[l.listed:] {
+		for i, e := range b.events() {
+			for table, ino := range l.turnsOf(e) {
+				table[ino] = append(table[ino], turn{b, i})
+			}
+		}
+	}
+	l.listed = len(l.batches)
+}
+
+// +checklocks:l.mu
+func (l *Log) unlistLocked(oldest *batch) {
+	for _, e := range oldest.events() {
+		for table, ino := range l.turnsOf(e) {
 			list := table[ino]
-			if list[0], table[ino] = nil, list[1:]; len(list) == 1 {
+			if list[0], table[ino] = (turn{}), list[1:]; len(list) == 1 {
 				delete(table, ino)
 			}
 		}
 	}
-	l.batches[0] = nil
-	l.batches, l.floor, l.bytes, b.bytes = l.batches[1:], b.end(), l.bytes-b.bytes, 0
+	l.listed--
 }
 
 // next returns the first batch with events behind a point, or nil. whole is false if the log has dropped some.
@@ -205,7 +224,7 @@ func (l *Log) keep(b *batch, p *placed, bytes int) bool {
 // isDetached reports whether a folder has lost its name, and got no other. If a job removes its tree, its row does not tell:
 // that stays until the job ends, which makes no further event.
 func (l *Log) isDetached(ino dfs.Ino, upTo uint64) bool {
-	_, last := l.firstTurn(l.renames, ino, &meta.Event{Index: upTo, Position: math.MaxUint32}, upTo, nil)
+	_, last := l.firstTurn(l.renames, ino, &meta.Event{EventFacts: meta.EventFacts{Index: upTo, Position: math.MaxUint32}}, upTo, nil)
 	return last != nil && last.Kind == meta.EventRemoved
 }
 
@@ -213,14 +232,19 @@ func (l *Log) isDetached(ino dfs.Ino, upTo uint64) bool {
 func (l *Log) firstTurn(table turns, ino dfs.Ino, e *meta.Event, upTo uint64, fits func(*meta.Event) bool) (first, last *meta.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.listLocked()
 	list := table[ino]
-	i := sort.Search(len(list), func(i int) bool { return before(list[i]).compare(before(e)) > 0 })
+	i := sort.Search(len(list), func(i int) bool {
+		return before(&list[i].records[list[i].i].EventFacts).compare(before(&e.EventFacts)) > 0
+	})
 	if i > 0 {
-		last = list[i-1]
+		last = new(list[i-1].event(list[i-1].i))
 	}
-	for ; i < len(list) && list[i].Index <= upTo; i++ {
-		if fits == nil || fits(list[i]) {
-			return list[i], last
+	for _, t := range list[i:] {
+		if later := t.event(t.i); later.Index > upTo {
+			break
+		} else if fits == nil || fits(&later) {
+			return &later, last
 		}
 	}
 	return nil, last

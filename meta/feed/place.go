@@ -80,9 +80,9 @@ func (p *placer) places(b *batch) (*placed, error) {
 		p.folders = map[dfs.Ino]*folder{}
 	}
 	p.last, p.bytes = 0, 0
-	out, touched, seen := &placed{events: make([]places, len(b.events))}, map[dfs.Ino]bool{}, map[*folder]bool{}
-	for i := range b.events {
-		e, at := &b.events[i], &out.events[i]
+	out, touched, seen := &placed{events: make([]places, len(b.records))}, map[dfs.Ino]bool{}, map[*folder]bool{}
+	for i, e := range b.events() {
+		at := &out.events[i]
 		changesFolder := e.Before != nil || e.Type == dfs.TypeDir && (e.Kind == meta.EventMoved || e.Flags&meta.MovedIn != 0)
 		if changesFolder && (p.folders[e.Ino] != nil || p.folders[e.Replaced] != nil) {
 			clear(p.folders)

@@ -102,7 +102,7 @@ func (r *reader) scan(ctx context.Context, l *Log, at point) (whole bool) {
 	p := placer{log: l, rows: r.rows}
 	for r.check(ctx.Err()) && r.failure == nil {
 		b, whole := l.next(at)
-		if whole && (b == nil || b.events[0].Index > r.rows.Index) {
+		if whole && (b == nil || b.firstIndex() > r.rows.Index) {
 			break
 		}
 		var found *placed
@@ -126,8 +126,8 @@ func (r *reader) scan(ctx context.Context, l *Log, at point) (whole bool) {
 
 // showBatch reports false if the page is full.
 func (r *reader) showBatch(b *batch, found *placed, from point) bool {
-	for i := range b.events {
-		if e := &b.events[i]; before(e).compare(from) >= 0 {
+	for i, e := range b.events() {
+		if before(&e.EventFacts).compare(from) >= 0 {
 			if r.show(e, &found.events[i]); r.bytes >= pageBytes {
 				return false
 			}
@@ -276,7 +276,7 @@ func (r *reader) rescan(e *meta.Event, s sight) {
 }
 
 func (r *reader) add(e *meta.Event, kind metapb.FeedEvent_Kind, name *metapb.FeedName) *metapb.FeedEvent {
-	out := &metapb.FeedEvent{Kind: kind, Cursor: Cursor{r.Next.era, after(e)}.String(), TimeNanos: e.Nanos, Name: name}
+	out := &metapb.FeedEvent{Kind: kind, Cursor: Cursor{r.Next.era, after(&e.EventFacts)}.String(), TimeNanos: e.Nanos, Name: name}
 	r.Events, r.bytes = append(r.Events, out), r.bytes+eventBytes
 	return out
 }

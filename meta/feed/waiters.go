@@ -109,7 +109,7 @@ func (w *Waiters) begin() (checked uint64, needed bool) {
 func (p *placer) touched(from point) (folders []dfs.Ino, all bool, _ error) {
 	for {
 		b, whole := p.log.next(from)
-		if !whole || b == nil || b.events[0].Index > p.rows.Index {
+		if !whole || b == nil || b.firstIndex() > p.rows.Index {
 			return folders, !whole, nil
 		}
 		found, err := p.places(b)
