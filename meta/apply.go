@@ -35,16 +35,21 @@ func (m *Memo) apply(t Table, c *Command, hash func(string) uint64) (Reply, erro
 }
 
 func (m *Memo) applyNoting(t Table, c *Command, hash func(string) uint64, notes *Notes) (Reply, error) {
-	tx := &tx{t: t, memo: m, notes: notes, c: c, v: View{Rows: t, Hash: hash, joined: &m.joined}}
 	if c.Op == nil {
 		return Reply{Errno: dfs.EINVAL}, nil
 	}
+	w := m.takeWorkspace()
+	defer m.keepWorkspace(w)
+	w.command = *c
+	tx := &w.tx
+	tx.t, tx.memo, tx.notes, tx.c, tx.v = t, m, notes, &w.command, View{Rows: t, Hash: hash, joined: &m.joined}
+	tx.inodes, tx.spare = w.list[:0], w.inodes[:]
 	if err := m.Load(tx.v); err != nil {
 		return Reply{}, err
 	}
 	if m.Newest() != 0 {
-		tx.keeper = &keeper{Table: t, tx: tx}
-		tx.t = tx.keeper
+		w.keeper = keeper{Table: t, tx: tx, value: w.kept[:0]}
+		tx.keeper, tx.t = &w.keeper, &w.keeper
 	}
 	if c.Session == 0 {
 		return tx.applyOwn()
@@ -206,8 +211,9 @@ func (tx *tx) refused() {
 	tx.counts = row.Counts{}
 }
 
-// forgetOneByOne is up to how many answers are deleted by key, without a search for those that exist.
-const forgetOneByOne = 64
+// forgetOneByOne is up to how many answers are deleted by key, without a search for those that exist. A mount
+// acknowledges a whole batch of changes at once, and nearly each of its numbers has an answer.
+const forgetOneByOne = 1024
 
 // forget deletes the kept answers of the session in [from, to).
 func (tx *tx) forget(from, to uint64) error {

@@ -162,10 +162,12 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 
 // newInode makes an inode of the caller with one name.
 func (tx *tx) newInode(ino dfs.Ino, mode uint32) *row.Inode {
-	return &row.Inode{Attr: dfs.Attr{
+	in := tx.blankInode()
+	in.Attr = dfs.Attr{
 		Ino: ino, Mode: mode, Nlink: 1, UID: tx.c.Cred.UID, GID: tx.c.Cred.GID,
 		Atime: tx.c.Time, Mtime: tx.c.Time, Btime: tx.c.Time,
-	}}
+	}
+	return in
 }
 
 // created adds a new inode to those that flush writes.

@@ -26,6 +26,8 @@ type Memo struct {
 	joined     joinMarks
 	marked     *[row.Spans][2]uint64 // key and revision of some entries of NewNamesTable
 	split      dfs.ChunkID           // see View.splitCounted
+
+	idle *workspace // of the last command
 }
 
 // Features returns the rules in use, and the last number of a snapshot.

@@ -267,9 +267,9 @@ func (tx *tx) event(kind EventKind, in *row.Inode) (_ *Event, err error) {
 }
 
 func (tx *tx) noteClosed(op *Closed) error {
-	v := tx.v.Within(tx.tally.Area)
+	v, each := tx.v.Within(tx.tally.Area), tx.blankInode()
 	for _, f := range op.Files {
-		in, err := v.InodeRow(f.Ino)
+		in, err := v.inodeIn(func() *row.Inode { return each }, f.Ino)
 		if err == nil && in != nil && in.IsFile() && in.Nlink > 0 {
 			err = tx.noteAtEachName(EventClosed, in, tx.tally.Restrict.Squash(dfs.Cred{UID: f.UID}).UID)
 		}

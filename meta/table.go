@@ -58,8 +58,38 @@ type tx struct {
 	growth  Growth            // what the command adds to quotas
 	history map[dfs.Ino]int64 // what it adds to the bytes of old extents, by subvolume
 
+	spare []row.Inode // see blankInode
 	key   [32]byte
 	value [512]byte
+}
+
+// workspace is the memory that nearly each command needs. One command after the other uses it, so nothing that outlives a
+// command may point into it.
+type workspace struct {
+	tx      tx
+	command Command
+	keeper  keeper
+	kept    [256]byte // keeper.value
+	inodes  [4]row.Inode
+	list    [inodesLinear]*row.Inode
+}
+
+func (m *Memo) takeWorkspace() (w *workspace) {
+	if w, m.idle = m.idle, nil; w == nil {
+		w = new(workspace)
+	}
+	return w
+}
+
+func (m *Memo) keepWorkspace(w *workspace) { *w, m.idle = workspace{}, w }
+
+// blankInode returns memory for an inode, until the command ends.
+func (tx *tx) blankInode() (in *row.Inode) {
+	if len(tx.spare) == 0 {
+		return new(row.Inode)
+	}
+	in, tx.spare = &tx.spare[0], tx.spare[1:]
+	return in
 }
 
 // inodesLinear is how many inodes are searched one by one, before a map replaces the search. Only large commits
@@ -72,7 +102,7 @@ func (tx *tx) inode(ino dfs.Ino) (*row.Inode, error) {
 	if in := tx.loaded(ino); in != nil {
 		return in, nil
 	}
-	in, err := tx.v.InodeRow(ino)
+	in, err := tx.v.inodeIn(tx.blankInode, ino)
 	if err == nil && in != nil && tx.tally != nil && tx.tally.Area != 0 {
 		err = tx.v.Within(tx.tally.Area).Visible(in)
 	}

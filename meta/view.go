@@ -482,13 +482,18 @@ func (v View) Counters() (Counters, error) {
 
 // InodeRow returns the row of an inode; nil if the view does not have it.
 func (v View) InodeRow(ino dfs.Ino) (*row.Inode, error) {
+	return v.inodeIn(func() *row.Inode { return new(row.Inode) }, ino)
+}
+
+// inodeIn is InodeRow for a caller that has the memory.
+func (v View) inodeIn(memory func() *row.Inode, ino dfs.Ino) (*row.Inode, error) {
 	var buf [9]byte
 	b, err := v.get(row.AppendKey1(buf[:0], row.KindInode, uint64(ino)))
 	if err != nil || b == nil {
 		return nil, err
 	}
-	in, err := row.DecodeInode(ino, b)
-	if err != nil || v.SnapshotNumber != 0 && in.Nlink == 0 {
+	in := memory()
+	if err := in.Decode(ino, b); err != nil || v.SnapshotNumber != 0 && in.Nlink == 0 {
 		return nil, err
 	}
 	if has, err := v.covers(in.Area); !has {

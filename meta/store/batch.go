@@ -21,6 +21,7 @@ type Batch struct {
 	committed reader // without the batch
 	batch     *pebble.Batch
 	rows      map[string]*row // all that the batch has read or written by key
+	blank     []row           // for further ones
 	kinds     []kind
 	bytes     int   // of all writes
 	failed    error // see note
@@ -50,7 +51,18 @@ func (s *Store) Batch() *Batch {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	b := s.db.NewIndexedBatch()
-	return &Batch{reader: reader{src: b, recent: &s.recent}, committed: reader{src: s.db}, batch: b, rows: map[string]*row{}}
+	return &Batch{reader: reader{src: b, recent: &s.recent}, committed: reader{src: s.db}, batch: b, rows: make(map[string]*row, s.lastRows)}
+}
+
+// add notes a row that the batch has not met before.
+func (b *Batch) add(key, value []byte) (r *row) {
+	if len(b.blank) == 0 {
+		b.blank = make([]row, min(8+len(b.rows), 256))
+	}
+	r, b.blank = &b.blank[0], b.blank[1:]
+	r.key, r.value = string(key), value
+	b.rows[r.key] = r
+	return r
 }
 
 // Get implements meta.Reader.
@@ -69,9 +81,7 @@ func (b *Batch) Get(key []byte) ([]byte, error) {
 		}
 		value = bytes.Clone(stored)
 	}
-	r := &row{key: string(key), value: value}
-	b.rows[r.key] = r
-	return value, nil
+	return b.add(key, value).value, nil
 }
 
 // Preload implements meta.Preloader. One iterator passes the keys in order, so each search goes on from the last one.
@@ -94,8 +104,7 @@ func (b *Batch) Preload(keys [][]byte) error {
 		if err != nil {
 			break
 		}
-		r := &row{key: string(key), value: bytes.Clone(value)}
-		b.rows[r.key] = r
+		b.add(key, bytes.Clone(value))
 	}
 	return b.note(errors.Join(err, it.Close()))
 }
@@ -141,8 +150,7 @@ func (b *Batch) Delete(k []byte) error {
 func (b *Batch) write(key, value []byte) {
 	r := b.rows[string(key)]
 	if r == nil {
-		r = &row{key: string(key)}
-		b.rows[r.key] = r
+		r = b.add(key, nil)
 	}
 	r.value, r.written = value, true
 	b.bytes += len(key) + len(value)

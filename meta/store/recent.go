@@ -69,7 +69,9 @@ func (r *recent) get(key []byte) (value []byte, known bool) {
 
 // put notes what was committed for a key.
 func (r *recent) put(key string, value []byte) {
-	r.read.forget(key)
+	if r.read.forget(key); r.ceilings[firstByte(key)].stored.Load() == nil {
+		return // no command has asked for a row of this kind by its key, as for the answers that are kept for retries
+	}
 	if len(key)+len(value) > recentRowBytes {
 		delete(r.young, key)
 		delete(r.old, key)

@@ -78,13 +78,18 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 
 func TestRecentForgetsTheOldest(t *testing.T) {
 	var r recent
+	r.ceilings['k'].stored.Store(new("l")) // a command has asked for a row of this kind
 	for i := range 5 * recentMax {
-		r.put(fmt.Sprint(i), nil)
+		r.put(fmt.Sprint("k", i), nil)
+		r.put(fmt.Sprint("unasked", i), nil)
+	}
+	if _, known := r.get(fmt.Append(nil, "unasked", 5*recentMax-1)); known {
+		t.Errorf("a row is held although no command reads its kind")
 	}
 	if n := len(r.young) + len(r.old); n > 2*recentMax {
 		t.Errorf("%d keys are held, at most %d should be", n, 2*recentMax)
 	}
-	if _, known := r.get(fmt.Append(nil, 5*recentMax-1)); !known {
+	if _, known := r.get(fmt.Append(nil, "k", 5*recentMax-1)); !known {
 		t.Errorf("the key deleted last is forgotten")
 	}
 }

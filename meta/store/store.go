@@ -145,7 +145,8 @@ type Store struct {
 	db       *pebble.DB
 	position Position
 
-	recent recent // written under mu by the goroutine with the only batch, which reads it without
+	lastRows int    // that the last batch has met, up to a bound: the next one is likely to need as many
+	recent   recent // written under mu by the goroutine with the only batch, which reads it without
 
 	tombstones tombstones
 
@@ -369,7 +370,7 @@ func (s *Store) Commit(b *Batch, p Position) error {
 		return fmt.Errorf("commit to %s: %w", s.dir, err)
 	}
 	b.remember()
-	s.position = p
+	s.position, s.lastRows = p, min(len(b.rows), 2048)
 	return b.batch.Close()
 }
 
