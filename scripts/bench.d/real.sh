@@ -119,10 +119,10 @@ million() {
   current=dfs
   network_up "$work/dfs"
   dfs_remount() { network_remount "$@"; }
-  local at=(dfs "$work/steps") dfs cached folders=$((files / 1000))
+  local at=(dfs "$work/steps") dfs cached folders=$((files / 500))
   dfs=$(printf '%q --masters %q' "$repository/bin/dfs" "$(cat "$work/dfs/c/masters")")
-  seq 0 $((files - 1)) | shuf -n $((files / 20)) | awk '{ print "tree/" int($1 / 1000) "/" $1 }' >"$work/sample"
-  step "${at[@]}" 'make the files' now "$(printf %q "$repository/bin/dfs-bench") fill tree --files $files --mib $((files * 600 / 2 ** 20 + 1))"
+  seq 0 $((files - 1)) | shuf -n $((files / 20)) | awk '{ print "tree/" int($1 / 500) "/" $1 }' >"$work/sample"
+  step "${at[@]}" 'make the files' now "$(printf %q "$repository/bin/dfs-bench") fill tree --files $files --per-folder 500 --mib $((files * 600 / 2 ** 20 + 1))"
   step "${at[@]}" 'find, cold' cold 'find tree'
   step "${at[@]}" 'du, cold' cold 'du -s tree'
   step "${at[@]}" 'du, after a pause' paused 'du -s tree'
@@ -130,10 +130,11 @@ million() {
   step "${at[@]}" 'cat of a twentieth in a random order, cold' cold "xargs cat <$(printf %q "$work/sample")"
   step "${at[@]}" 'the same, after a pause' paused "xargs cat <$(printf %q "$work/sample")"
   step "${at[@]}" 'dfs clone' now "$dfs clone tree clone"
-  step "${at[@]}" 'the first dfs quota set' now "$dfs quota set tree 1T"
+  step "${at[@]}" 'the first dfs quota set, on the clone' now "$dfs quota set clone 1T"
+  step "${at[@]}" 'the same on files that the mount has cached' now "$dfs quota set tree 1T"
   step "${at[@]}" 'rm -r of a tenth' now "$dfs snapshot create before; seq -f tree/%.0f 0 10 $((folders - 1)) | xargs rm -r"
   step "${at[@]}" 'dfs snapshot restore' now "$dfs snapshot restore tree --at before --yes"
   (($(find "$work/dfs/mnt/tree" -type f | wc -l) == files)) || die "the restore has not brought all files back"
-  printf '%s files of 600 bytes, in folders of 1,000. %s\n\n' "$files" "$cached"
+  printf '%s files of 600 bytes, in folders of 500. %s\n\n' "$files" "$cached"
   cost_table "$files" "$work/steps"
 }
