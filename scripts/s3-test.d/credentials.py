@@ -92,8 +92,8 @@ limited = boto3.Session(part["AccessKeyId"], part["SecretAccessKey"], part["Sess
 limited.client("s3").list_objects_v2(Bucket="web")
 refuses("AccessDenied", limited)
 
-# Without parameter_validation, clients ask for at least 15 minutes.
-Path("config").write_text(f"""[default]
+# Without parameter_validation, clients ask for at least 15 minutes. A file named config would keep MinIO from starting.
+Path("aws-config").write_text(f"""[default]
 parameter_validation = false
 aws_access_key_id = {os.environ.pop("AWS_ACCESS_KEY_ID")}
 aws_secret_access_key = {os.environ.pop("AWS_SECRET_ACCESS_KEY")}
@@ -103,7 +103,7 @@ source_profile = default
 role_arn = {ROLE}
 duration_seconds = {SECONDS}
 """)
-os.environ.update(AWS_CONFIG_FILE="config", AWS_PROFILE="job")
+os.environ.update(AWS_CONFIG_FILE="aws-config", AWS_PROFILE="job")
 outlasts_its_credentials("role")
 
 # From here on, no secret is left: only the variables that 'dfs s3 key trust' prints.
