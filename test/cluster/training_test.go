@@ -38,6 +38,7 @@ func (u user) epoch(dirs []dfs.Ino, files, some int, seed uint64) (calls, bytes 
 	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(files)[:some] {
 		u.contents(u.find(dirs[i%len(dirs)], fmt.Sprint(i)), numbered(i, 0, sampleBytes))
 	}
+	time.Sleep(100 * time.Millisecond) // a prefetch in the background counts for the epoch that has begun it
 	after := u.fs.Stats()
 	calls, bytes = float64(after.Asked-before.Asked)/float64(some), float64(after.FetchedBytes-before.FetchedBytes)/float64(some*sampleBytes)
 	u.t.Logf("%s: %.2f calls to the leader for each file, %.2f times the bytes", u.name, calls, bytes)
