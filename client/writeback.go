@@ -120,6 +120,7 @@ func (fs *FS) awaitMemory(ctx context.Context) {
 
 // awaitCommit waits a moment for a commit to free memory.
 func (fs *FS) awaitCommit(ctx context.Context) {
+	fs.app.Push()
 	defer fs.life.Activity.Wait(ctx, activity.Chunks).End()
 	fs.memory.Wait(ctx, memoryPause)
 }

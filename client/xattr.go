@@ -125,6 +125,9 @@ func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 
 // RemoveXattr removes one extended attribute.
 func (fs *FS) RemoveXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string) error {
+	if fs.here.RemoveAbsentACL(ctx, cred, ino, name) {
+		return nil
+	}
 	return fs.xattr(ctx, ino, name, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_RemoveXattr{
 		RemoveXattr: &metapb.RemoveXattr{Ino: uint64(ino), Name: []byte(name)},
 	}})

@@ -27,7 +27,7 @@ const (
 	bigPiece      = 256 << 10 // a piece from this size on is a record of its own, and is not copied
 
 	commitPieces = 2048    // in one Commit
-	commitBytes  = 8 << 20 // of later lanes start a Commit: at their rate, lazyDelay would tie up the write buffer
+	commitBytes  = 8 << 20 // start a Commit, see pacing.bytes: at a high rate, a delay would tie up the write buffer
 	commitsMax   = 2       // Commits under way: the leader works on one while the reply to the other is on its way
 
 	idsLow = 16  // request more chunk numbers when so few are left
@@ -244,9 +244,8 @@ type Appender struct {
 	ready    []*File                  // whose first piece is ready
 	stale    int                      // Batches refused as stale since the last success
 	stamps   uint64                   // counts pieces
-	spread   int                      // bytes that later lanes have stored since the last Batch
-	lazy     bool                     // a Commit is due in a moment
 	alone    int                      // so many Commits have one file each, to find the file that is refused
+	pacing   pacing
 	stats    Stats
 
 	gathering bool // a Push follows in a moment

@@ -74,7 +74,7 @@ func (a *Appender) collect() *gathered {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	g := &gathered{batch: &Batch{Session: a.session, Lazy: true}, taken: map[*chunk]int{}}
-	a.spread = 0
+	a.pacing.bytes, a.pacing.soon = 0, false
 	a.chooseFilesLocked(g)
 	if len(a.files) == 0 {
 		a.alone = 0
@@ -92,6 +92,7 @@ func (a *Appender) collect() *gathered {
 		a.commit.Wake() // for another loop
 	}
 	g.listChunks()
+	a.pacing.last = time.Now()
 	return g
 }
 

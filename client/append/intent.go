@@ -3,7 +3,6 @@ package append
 import (
 	"context"
 	"slices"
-	"time"
 
 	"dfs"
 )
@@ -12,12 +11,6 @@ import (
 // knows the last committed piece of this session, later ones are durable as soon as the chunk
 // servers have them: if this client dies, the leader finds the intents there. The client then sends
 // the commits of many syncs together, a moment later.
-
-// lazyDelay is how long a Commit waits for more pieces, if no caller waits for it.
-const lazyDelay = 20 * time.Millisecond
-
-// moreDelay takes its place after a piece with More. It bounds how long a slow owner keeps its buffers.
-const moreDelay = 200 * time.Millisecond
 
 // Track gives intents to the records of the file from now on.
 func (f *File) Track() {
@@ -115,52 +108,6 @@ func (f *File) writtenLocked(seq uint64) bool {
 		}
 	}
 	return true
-}
-
-// hasten notes that a caller waits for the commit of the pieces up to seq, until done.
-func (f *File) hasten(seq uint64) (done func()) {
-	f.a.mu.Lock()
-	defer f.a.mu.Unlock()
-	if f.awaited = append(f.awaited, seq); f.listed && f.writtenLocked(seq) {
-		f.a.commit.Wake()
-	}
-	return func() {
-		f.a.mu.Lock()
-		defer f.a.mu.Unlock()
-		i := slices.Index(f.awaited, seq)
-		f.awaited = slices.Delete(f.awaited, i, i+1)
-	}
-}
-
-// dueLocked starts a Commit of a file's ready pieces. It waits for lazyDelay if they are durable without, or if
-// more pieces of a stream are on their way: each Commit costs each master a sync. A caller that waits gains nothing
-// by a Commit before its last piece is on disk.
-//
-// +checklocks:a.mu
-func (a *Appender) dueLocked(f *File) {
-	last := f.pieces[len(f.pieces)-1]
-	mayWait := last.state != ready || last.More
-	if f.tracked {
-		mayWait = a.durableLocked(f, f.pieces[0].seq)
-	}
-	if !mayWait || a.spread >= commitBytes || len(f.awaited) > 0 && f.writtenLocked(slices.Min(f.awaited)) {
-		a.commit.Wake()
-		return
-	}
-	if a.lazy {
-		return
-	}
-	a.lazy = true
-	delay := lazyDelay
-	if last.More {
-		delay = moreDelay
-	}
-	time.AfterFunc(delay, func() {
-		a.mu.Lock()
-		a.lazy = false
-		a.mu.Unlock()
-		a.commit.Wake()
-	})
 }
 
 // addIntentsLocked gives a record the intents of its pieces. If it has no room for all of them, it

@@ -311,8 +311,8 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		l.records--
 		l.bytes -= done.length
 		l.stored.note(done, now)
-		if !l.isFirst() {
-			a.spread += done.length
+		if !l.isFirst() || done.pieces[0].stamp > a.pacing.pushed {
+			a.pacing.bytes += done.length
 		}
 		a.stats.AppendTime += now.Sub(done.at)
 		moved = true

@@ -2,15 +2,21 @@ package append
 
 import "time"
 
-// pushDelay is how long pieces gather if no caller waits for them. Each record costs each of its servers a sync,
-// and the masters a Commit.
+// pushDelay is how long pieces gather if no caller waits for them. Each record costs each of its servers a sync.
 const pushDelay = 20 * time.Millisecond
 
-// Push sends all submitted pieces that can be sent now. It does not wait for answers.
-func (a *Appender) Push() { a.push(true) }
+// Push sends all submitted pieces that can be sent now, and ends the delays of PushSoon. It does not wait for answers.
+func (a *Appender) Push() {
+	a.mu.Lock()
+	if a.pacing.pushed = a.stamps; a.pacing.soon {
+		a.commit.Wake()
+	}
+	a.mu.Unlock()
+	a.push(true)
+}
 
 // PushSoon is Push for pieces that no caller waits for. Files that a program closes one after the other
-// share a record.
+// share a record and a Commit.
 func (a *Appender) PushSoon() {
 	a.mu.Lock()
 	enough := false
@@ -23,12 +29,12 @@ func (a *Appender) PushSoon() {
 			a.mu.Lock()
 			a.gathering = false
 			a.mu.Unlock()
-			a.Push()
+			a.push(true)
 		})
 	}
 	a.mu.Unlock()
 	if enough {
-		a.Push()
+		a.push(true)
 	}
 }
 

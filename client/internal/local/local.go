@@ -261,3 +261,16 @@ func (h *Changer) HardLink(ctx context.Context, cred dfs.Cred, ino, parent dfs.I
 	})
 	return attr, ok
 }
+
+// RemoveAbsentACL is RemoveXattr in memory, of an ACL that the inode does not have. As on Linux, that succeeds and changes
+// nothing. cp -a does it for each folder.
+func (h *Changer) RemoveAbsentACL(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string) bool {
+	l, flag := h.Leases, access.ACLFlag(name)
+	if flag == 0 || !h.May(cred) || !l.Valid() {
+		return false
+	}
+	return lease.With(l, func() bool {
+		n := l.Inode(ino)
+		return n != nil && n.Attr.Flags&flag == 0 && n.Attr.Type() != dfs.TypeLink && Admits(ctx, n, nil)
+	})
+}

@@ -90,7 +90,7 @@ func (t *Table) SendAllLocks() {
 			}
 		}
 	})
-	for batch := range slices.Chunk(inos, queue.Many) { // the queue joins them, and a new leader does not wait for long
+	for batch := range slices.Chunk(inos, queue.LocksMax) { // the queue joins them, and a new leader does not wait for long
 		var all sync.WaitGroup
 		for _, ino := range batch {
 			all.Go(func() { t.SendLocksOf(ino) })

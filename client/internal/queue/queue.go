@@ -31,8 +31,8 @@ import (
 const (
 	queueDelay = 100 * time.Millisecond // changes gather for so long if no caller waits for them
 	queueLazy  = 20 * time.Millisecond  // the same behind a lazy commit: the next fsync would wait for a request with that alone
-	BatchMax   = 512                    // in one request
-	Many       = 128                    // so many are sent at once
+	BatchMax   = 512                    // in one request; so many are sent at once
+	LocksMax   = 128                    // files whose locks go in one request
 	queueMax   = 4096                   // with more queued changes, the leader makes each change itself
 	queueBytes = 1 << 20                // of one request, about
 	lossPause  = time.Second            // no changes in memory for so long after some were lost
@@ -180,7 +180,7 @@ func (q *Queue) Add(c *Change) {
 	case c.Urgent:
 		q.urgent = q.added
 	}
-	if len(q.queue) == 1 || c.lazy || c.Urgent || len(q.queue) == Many {
+	if len(q.queue) == 1 || c.lazy || c.Urgent || len(q.queue) == BatchMax {
 		q.due.Wake()
 	}
 }
@@ -345,7 +345,7 @@ func (q *Queue) take() []*Change {
 	for {
 		q.mu.Lock()
 		n := len(q.queue)
-		due := n > 0 && (q.done < q.urgent || n >= Many)
+		due := n > 0 && (q.done < q.urgent || n >= BatchMax)
 		wait := queueDelay - time.Since(q.since)
 		if q.done < q.lazy {
 			wait -= queueDelay - queueLazy

@@ -35,7 +35,7 @@ func (e *Left) sendLocks(ctx context.Context) error {
 			unsent = append(unsent, m)
 		}
 	}
-	for batch := range slices.Chunk(unsent, queue.Many) {
+	for batch := range slices.Chunk(unsent, queue.LocksMax) {
 		made, err := e.send(ctx, batch)
 		if err != nil {
 			return err
