@@ -13,11 +13,13 @@ step_costs() {
 }
 
 # step SYSTEM RESULTS NAME WHEN COMMAND runs a command in the system's mount, and adds a line to the file RESULTS: the name, the
-# seconds, and the step's part of step_costs. WHEN is cold (after a new mount), paused or now.
+# seconds, and the step's part of step_costs. WHEN is now, cold (a new mount, and empty caches of the kernel), paused, or again.
+# A snapshot comes first, except with again: that step follows the last one at once.
 step() {
   local dir=$work/$1 before began ended
+  [[ $4 == again ]] || bash -c "$(before_command "$1")" >/dev/null
   case $4 in
-    cold) "${1}_remount" "$dir" >/dev/null ;;
+    cold) "${1}_remount" "$dir" >/dev/null && sync && echo 3 >/proc/sys/vm/drop_caches ;;
     paused) sleep "$step_pause" ;;
   esac
   before=$(step_costs "$dir/c") began=$EPOCHREALTIME
@@ -73,15 +75,15 @@ measure_real() {
   rm -f "${at[1]}"
   step "${at[@]}" 'tar x' now "tar -x -f $(printf %q "$work/linux.tar")"
   step "${at[@]}" 'du, cold' cold 'du -s linux'
-  step "${at[@]}" 'du, again' now 'du -s linux'
+  step "${at[@]}" 'du, again' again 'du -s linux'
   step "${at[@]}" 'du, after a pause' paused 'du -s linux'
   step "${at[@]}" 'grep -r, cold' cold 'grep -rl MODULE_LICENSE linux'
   step "${at[@]}" 'grep -r, after a pause' paused 'grep -rl MODULE_LICENSE linux'
   step "${at[@]}" 'git add, git commit' now "set -f; $git init -q; $git add -f .; $git commit -q -m all"
-  step "${at[@]}" 'git status, after the commit' now "set -f; $git status"
+  step "${at[@]}" 'git status, after the commit' again "set -f; $git status"
   step "${at[@]}" 'git status, cold' cold "set -f; $git status"
-  step "${at[@]}" 'git status, again' now "set -f; $git status"
-  step "${at[@]}" 'git status, a third time' now "set -f; $git status"
+  step "${at[@]}" 'git status, again' again "set -f; $git status"
+  step "${at[@]}" 'git status, a third time' again "set -f; $git status"
   step "${at[@]}" 'git status, after a pause' paused "set -f; $git status"
   if ((${#size_options[@]} == 0)); then
     step "${at[@]}" 'make tinyconfig, make lib/' now 'make -s -C linux tinyconfig; make -s -C linux -j 2 lib/'
