@@ -38,6 +38,35 @@ func TestClosedFilesShareEntriesOfTheLog(t *testing.T) {
 	})
 }
 
+// git add reads each file for the first time, which sets its access time, and writes an object.
+func TestReadsBesideWritesHurryNoChanges(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const files = 3000
+		dir := c.dataSet(t, 1, files)[0]
+		u := user{t, "git", c.Client()}
+		time.Sleep(2 * time.Second) // until it has attached
+		objects := u.mkdir(dfs.RootIno, "objects")
+		inos := make([]dfs.Ino, files)
+		for i := range inos {
+			inos[i] = u.find(dir, fmt.Sprint(i))
+		}
+		waits, began := u.fs.Stats().CommitWaits, time.Now()
+		for i, ino := range inos {
+			u.contents(ino, numbered(i, 0, sampleBytes))
+			u.save(objects, fmt.Sprint(i), nil, false)
+			time.Sleep(500 * time.Microsecond)
+		}
+		waits = u.fs.Stats().CommitWaits - waits
+		if took := time.Since(began); float64(waits) > took.Seconds()+1 {
+			t.Errorf("%d waits for the leader in %v, want one a second, for the access times", waits, took)
+		}
+		time.Sleep(2 * time.Second)
+		if last, _ := c.rowsOf(inos[files-1]); last.Atime.Time().Before(began) {
+			t.Errorf("the leader has the access time %v, want one after %v", last.Atime.Time(), began)
+		}
+	})
+}
+
 func TestFullWriteBufferEndsTheDelayOfCommits(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		const buffer, fills = 4 << 20, 10

@@ -102,7 +102,7 @@ func (n *near) end(f *nearFlight) {
 
 // askNear caches attributes and extents of small files. It returns the extents of those that share records.
 func (p *Follower) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileExtent) {
-	at, reply, err := queue.Query(ctx, p.Changes, lease.Anything, metapb.MetaClient.Near, func(session uint64) *metapb.NearRequest {
+	at, reply, err := queue.Query(ctx, p.Changes, lease.Subject{Ino: from, End: to}, metapb.MetaClient.Near, func(session uint64) *metapb.NearRequest {
 		return &metapb.NearRequest{Session: session, From: uint64(from), To: uint64(to)}
 	})
 	if err != nil { // also if the masters are too old for the request

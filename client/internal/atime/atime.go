@@ -2,6 +2,8 @@ package atime
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,23 +88,22 @@ func (a *Times) Run() {
 	}
 }
 
-// Send sends the leader the times of all reads so far.
+// Send sends the leader the times of all reads so far. Later ones wait for the next call: else a program that keeps reading would
+// cause one request after the other, each with a few times.
 func (a *Times) Send(ctx context.Context) error {
-	for {
+	a.mu.Lock()
+	times := maps.Clone(a.times)
+	a.mu.Unlock()
+	if len(times) == 0 {
+		return nil
+	}
+	if err := a.changes.FlushInTime(ctx); err != nil { // the leader may not have the inodes yet
+		return err
+	}
+	for inos := range slices.Chunk(slices.Sorted(maps.Keys(times)), atimeBatch) { // the masters read neighbouring rows faster
 		m := &metapb.Access{}
-		a.mu.Lock()
-		for ino, at := range a.times {
-			if len(m.Inos) == atimeBatch {
-				break
-			}
-			m.Inos, m.Times = append(m.Inos, uint64(ino)), append(m.Times, rpc.TimeToProto(at))
-		}
-		a.mu.Unlock()
-		if len(m.Inos) == 0 {
-			return nil
-		}
-		if err := a.changes.FlushInTime(ctx); err != nil { // the leader may not have the inodes yet
-			return err
+		for _, ino := range inos {
+			m.Inos, m.Times = append(m.Inos, uint64(ino)), append(m.Times, rpc.TimeToProto(times[ino]))
 		}
 		// It is not sent again under another session: only the time of a read would be lost.
 		reply, err := a.link.Mutate(ctx, a.link.Current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
@@ -112,10 +113,11 @@ func (a *Times) Send(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for i, ino := range m.Inos {
-			a.forget(dfs.Ino(ino), rpc.TimeFromProto(m.Times[i]))
+		for _, ino := range inos {
+			a.forget(ino, times[ino])
 		}
 	}
+	return nil
 }
 
 // forget ends a time that the leader has now.
@@ -125,6 +127,9 @@ func (a *Times) forget(ino dfs.Ino, at dfs.Time) {
 	defer a.mu.Unlock()
 	if a.times[ino] == at {
 		delete(a.times, ino)
+	}
+	if len(a.times) == 0 {
+		a.times = map[dfs.Ino]dfs.Time{} // a map never shrinks, and Send copies it
 	}
 	a.some.Store(len(a.times) > 0)
 }

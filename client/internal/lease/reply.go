@@ -10,8 +10,9 @@ import (
 // queued changes of it before the request.
 type Subject struct {
 	Ino  dfs.Ino
-	Name string // empty: the inode itself
-	All  bool   // any queued change may matter
+	Name string  // empty: the inode itself
+	End  dfs.Ino // not 0: all inodes with numbers in [Ino, End)
+	All  bool    // any queued change may matter
 }
 
 // Anything is the subject of a request that any queued change may concern.
@@ -35,6 +36,11 @@ func (l *Table) HasQueued(about Subject) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for ino := about.Ino; ino < about.End; ino++ {
+		if n := l.inodes[ino]; n != nil && n.Queued > 0 {
+			return true
+		}
+	}
 	n := l.inodes[about.Ino]
 	if n == nil || n.Queued == 0 {
 		return false
