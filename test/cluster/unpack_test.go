@@ -43,8 +43,8 @@ func TestReadsBesideWritesHurryNoChanges(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		const files = 3000
 		dir := c.dataSet(t, 1, files)[0]
-		u := user{t, "git", c.Client()}
-		time.Sleep(2 * time.Second) // until it has attached
+		u, _ := c.awayBy(t, 2*time.Millisecond, "git") // so that it reads more files during each request
+		time.Sleep(2 * time.Second)                    // until it has attached
 		objects := u.mkdir(dfs.RootIno, "objects")
 		inos := make([]dfs.Ino, files)
 		for i := range inos {

@@ -129,6 +129,9 @@ func TestRequestsWaitForTheirQueuedChangesOnly(t *testing.T) {
 		{"a name that may have been removed", Subject{Ino: folder, Name: "removed"}, true},
 		{"a name that is not cached", Subject{Ino: folder, Name: "other"}, false},
 		{"the parent of a folder", Subject{Ino: folder, Name: ".."}, true},
+		{"numbers with a queued change", Subject{Ino: 0, End: unchanged}, true},
+		{"numbers that end before it", Subject{Ino: 0, End: folder}, false},
+		{"numbers behind it", Subject{Ino: unchanged, End: 9}, false},
 		{"anything", Anything, true},
 	} {
 		if got := l.HasQueued(c.about); got != c.want {
