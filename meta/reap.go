@@ -104,16 +104,11 @@ func (tx *tx) reapExtents(in *row.Inode, limit int) (int, error) {
 	if limit == 0 {
 		return 0, nil
 	}
-	var list []dfs.Extent
 	body, from := in.BodyOf(), uint64(0)
 	if tx.memo.reaped.body == body {
 		from = tx.memo.reaped.off
 	}
-	err := tx.t.Scan(row.Key2(row.KindExtent, body, from), row.After(row.KindExtent, body), func(k, v []byte) (bool, error) {
-		e, err := row.DecodeExtent(row.Number(k, 1), v)
-		list = append(list, e)
-		return len(list) < limit, err
-	})
+	list, err := tx.extentsToReap(in, from, limit)
 	if err != nil {
 		return 0, err
 	}
@@ -132,4 +127,25 @@ func (tx *tx) reapExtents(in *row.Inode, limit int) (int, error) {
 	}
 	tx.memo.reaped = reapMark{body, list[len(list)-1].End()}
 	return len(list), nil
+}
+
+// extentsToReap returns at most limit extents of a file that has none before an offset.
+func (tx *tx) extentsToReap(in *row.Inode, from uint64, limit int) (list []dfs.Extent, err error) {
+	// Most files are one extent. Bloom filters help to find a row by its key, but a scan searches each level of the store.
+	first, err := tx.t.Get(tx.extentKey(in, from))
+	if err != nil {
+		return nil, err
+	}
+	if first != nil {
+		if e, err := row.DecodeExtent(from, first); err != nil || uint64(e.Len) == in.Alloc {
+			return []dfs.Extent{e}, err
+		}
+	}
+	body := in.BodyOf()
+	err = tx.t.Scan(row.Key2(row.KindExtent, body, from), row.After(row.KindExtent, body), func(k, v []byte) (bool, error) {
+		e, err := row.DecodeExtent(row.Number(k, 1), v)
+		list = append(list, e)
+		return len(list) < limit, err
+	})
+	return list, err
 }

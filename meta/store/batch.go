@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"strings"
 
@@ -19,6 +18,7 @@ import (
 type Batch struct {
 	reader
 	committed reader // without the batch
+	cursors   cursors
 	batch     *pebble.Batch
 	rows      map[string]*row // all that the batch has read or written by key
 	blank     []row           // for further ones
@@ -51,7 +51,10 @@ func (s *Store) Batch() *Batch {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	b := s.db.NewIndexedBatch()
-	return &Batch{reader: reader{src: b, recent: &s.recent}, committed: reader{src: s.db}, batch: b, rows: make(map[string]*row, s.lastRows)}
+	return &Batch{
+		reader: reader{src: b, recent: &s.recent}, committed: reader{src: s.db}, cursors: cursors{db: s.db},
+		batch: b, rows: make(map[string]*row, s.lastRows),
+	}
 }
 
 // add notes a row that the batch has not met before.
@@ -75,38 +78,30 @@ func (b *Batch) Get(key []byte) ([]byte, error) {
 	}
 	value, known := b.recent.get(key)
 	if !known {
-		stored, err := b.stored(key)
+		stored, err := b.cursors.get(key) // b.rows has all that the batch has written
 		if err != nil {
 			return nil, b.note(err)
 		}
 		value = bytes.Clone(stored)
+		b.recent.read.put(key, value)
 	}
 	return b.add(key, value).value, nil
 }
 
-// Preload implements meta.Preloader. One iterator passes the keys in order, so each search goes on from the last one.
+// Preload implements meta.Preloader. It reads the keys in order, so each search goes on from the last one.
 func (b *Batch) Preload(keys [][]byte) error {
 	slices.SortFunc(keys, bytes.Compare)
-	it, err := b.committed.src.NewIter(nil) // b.rows has all that the batch has written
-	if err != nil {
-		return b.note(err)
-	}
 	for _, key := range keys {
 		if _, known := b.recent.get(key); known || b.rows[string(key)] != nil {
 			continue
 		}
-		var value []byte
-		if b.key = prefixed(b.key, key); it.SeekPrefixGE(b.key) {
-			value, err = it.ValueAndErr()
-		} else {
-			err = it.Error()
-		}
+		stored, err := b.cursors.get(key)
 		if err != nil {
-			break
+			return b.note(err)
 		}
-		b.add(key, bytes.Clone(value))
+		b.add(key, bytes.Clone(stored))
 	}
-	return b.note(errors.Join(err, it.Close()))
+	return nil
 }
 
 // Scan implements meta.Reader.
@@ -215,6 +210,6 @@ func (b *Batch) Bytes() int { return b.bytes }
 
 // Close discards the batch.
 func (b *Batch) Close() error {
-	b.reader.close()
+	b.cursors.close()
 	return b.batch.Close()
 }

@@ -360,7 +360,7 @@ func (s *Store) thaw() error {
 
 // Commit makes a batch visible, with p as the position of the rows. It closes the batch.
 func (s *Store) Commit(b *Batch, p Position) error {
-	b.reader.close()
+	b.cursors.close()
 	if err := errors.Join(b.failed, b.pass(0, math.MaxUint8), b.batch.Set(positionKey, p.encode(), nil)); err != nil {
 		return err
 	}
