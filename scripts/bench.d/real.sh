@@ -4,12 +4,18 @@
 # step_pause is longer than the kernel keeps any name or attribute of a mount.
 step_pause=12
 
-# step_costs CLUSTER prints the processor time of its mounts, masters and chunk servers, and the kernel's requests so far.
+# step_costs DIR prints the processor time of a system's mounts, masters and chunk servers, and the kernel's requests so far.
+# The loopback has only the first, which shows what FUSE and one local copy cost. Peers have none.
 step_costs() {
-  [[ -s $1/masters ]] || { echo 0 0 0 0 && return; }
-  local kind
-  for kind in mount master chunk; do daemon_seconds "$1" "$kind"; done | tr '\n' ' '
-  metrics_of "$1" | awk '/^dfs_fuse_request_seconds_count/ { sum += $NF } END { printf "%.0f\n", sum }'
+  if [[ -s $1/c/masters ]]; then
+    local kind
+    for kind in mount master chunk; do daemon_seconds "$1/c" "$kind"; done | tr '\n' ' '
+    metrics_of "$1/c" | awk '/^dfs_fuse_request_seconds_count/ { sum += $NF } END { printf "%.0f\n", sum }'
+  elif [[ -s $1/loopback.pid ]]; then
+    echo "$(daemon_seconds "$1" loopback) 0 0 0"
+  else
+    echo 0 0 0 0
+  fi
 }
 
 # step SYSTEM RESULTS NAME WHEN COMMAND runs a command in the system's mount, and adds a line to the file RESULTS: the name, the
@@ -22,11 +28,11 @@ step() {
     cold) "${1}_remount" "$dir" >/dev/null && sync && echo 3 >/proc/sys/vm/drop_caches ;;
     paused) sleep "$step_pause" ;;
   esac
-  before=$(step_costs "$dir/c") began=$EPOCHREALTIME
+  before=$(step_costs "$dir") began=$EPOCHREALTIME
   (cd "$dir/mnt" && bash -o pipefail -ec "$5") 2>"$work/log" | cat >/dev/null || die "$(title "$1"), $3: $(tail -n 3 "$work/log")"
   ended=$EPOCHREALTIME
   sync "$dir/mnt" # the costs include the write-back
-  echo "$began $before $ended $(step_costs "$dir/c")" | tr , . |
+  echo "$began $before $ended $(step_costs "$dir")" | tr , . |
     awk -v name="$3" '{ printf "%s\t%.2f\t%.1f\t%.1f\t%.1f\t%.0f\n", name, $6 - $1, $7 - $2, $8 - $3, $9 - $4, $10 - $5 }' | tee -a "$2" >&2
 }
 
@@ -100,6 +106,10 @@ table_real() {
     step_medians 2 "$out/$system"-*.tsv >"$work/seconds-$system"
     headings+="${headings:+ | }$(title "$system")" columns+=("$work/seconds-$system")
   done
+  if [[ " ${systems[*]} " == *" loopback "* ]]; then
+    step_medians 3 "$out"/loopback-*.tsv >"$work/cpu-loopback"
+    headings+=" | CPU of the loopback" columns+=("$work/cpu-loopback")
+  fi
   printf 'Seconds, for a tree of %s names.\n\n' "$linux_names"
   step_table "$headings" "${columns[@]}"
   if has_snapshots "${systems[0]}"; then cost_table "$linux_names" "$out/${systems[0]}"-*.tsv; fi
