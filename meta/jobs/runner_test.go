@@ -86,7 +86,8 @@ func (n *naps) lead(t *testing.T, kind Kind[string]) (*testTerm, *Queue[string])
 			return err
 		}
 		r.SetTrouble(nil)
-		wait.For(ctx, time.Minute)
+		// If it ended during a look for rows, the runner could start it again, and a real kind would read its row to find that out.
+		wait.For(ctx, time.Minute-time.Millisecond)
 		return ctx.Err()
 	}
 	kind.Cleanup = func(ctx context.Context, r *Run[string]) error {
