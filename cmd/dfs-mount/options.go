@@ -16,6 +16,7 @@ import (
 	"dfs/fuse"
 	"dfs/internal/cli"
 	"dfs/internal/cli/input"
+	"dfs/internal/host/memshare"
 )
 
 // options is the configuration of one mount.
@@ -65,7 +66,7 @@ func defaultOptions() *options {
 		path:        "/",
 		opTimeout:   time.Minute,
 		dirty:       64 << 20,
-		cache:       128 << 20,
+		cache:       byteSize(memshare.Fit(128 << 20)),
 		readAhead:   1 << 20,
 		adminListen: "127.0.0.1:0",
 	}
@@ -85,8 +86,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.notify, "notify", o.notify, "raise inotify events for other mounts' changes below this folder of the mount, such as /inbox; repeat it for more; needs root")
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
-	f.Var(&o.cache, "cache", "memory for bytes that were read")
-	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file; 0: up to a sixteenth of the machine's memory, and at least 64M")
+	f.Var(&o.cache, "cache", "memory for bytes that were read; the default is at most an eighth of the machine's memory")
+	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file; 0: up to a sixteenth of the machine's memory")
 	f.Var(&o.readAhead, "read-ahead", "what the kernel reads around a page fault, and ahead of a stream; 128K suits random reads of mapped files")
 	f.StringVar(&o.diskCache, "disk-cache", o.diskCache, "a folder on a local disk that keeps bytes that were read, also for the next mount")
 	f.Var(&o.diskBytes, "disk-cache-size", "space of the disk cache; 0: half of what is free")

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,8 +19,22 @@ const (
 	readEvery  = time.Second
 )
 
-// MetadataLeast is what the metadata cache of a mount may always have.
+// MetadataLeast is what the metadata cache of a mount may always have, before Fit.
 const MetadataLeast = 64 << 20
+
+// smallBelow is the memory for which the default sizes are chosen.
+const smallBelow = 1 << 30
+
+// Fit returns a default size, which shrinks in proportion on a machine or in a cgroup with less than 1 GiB.
+func Fit(bytes int64) int64 { return fit(os.DirFS("/"), bytes) }
+
+func fit(root fs.FS, bytes int64) int64 {
+	total := int64(smallBelow)
+	for _, m := range memories(root) {
+		total = min(total, m.total)
+	}
+	return bytes * (total >> 20) / (smallBelow >> 20)
+}
 
 // Cache is the bound of one cache. It is safe for concurrent use.
 type Cache struct {
@@ -31,8 +46,8 @@ type Cache struct {
 	bound int64     // +checklocks:mu
 }
 
-// New returns the bound of a cache that may always have least bytes.
-func New(least int64) *Cache { return &Cache{root: os.DirFS("/"), least: least} }
+// New returns the bound of a cache that may always have Fit(least) bytes.
+func New(least int64) *Cache { return &Cache{root: os.DirFS("/"), least: Fit(least)} }
 
 // Bound returns how many bytes the cache may have, if it has used bytes now.
 func (c *Cache) Bound(used int64) int64 {
@@ -46,13 +61,23 @@ func (c *Cache) Bound(used int64) int64 {
 
 // allowed returns what the machine and each cgroup around the process allow; 0 if the kernel does not say.
 func allowed(root fs.FS, used int64) int64 {
-	info := readFigures(root, "proc/meminfo")
-	machine := memory{info["MemTotal:"] << 10, info["MemAvailable:"] << 10}
-	bytes := machine.allows(used)
-	for _, group := range cgroups(root) {
-		bytes = min(bytes, group.allows(used))
+	var each []int64
+	for _, m := range memories(root) {
+		each = append(each, m.allows(used))
 	}
-	return bytes
+	if each == nil {
+		return 0
+	}
+	return slices.Min(each)
+}
+
+// memories returns the machine and each cgroup around the process, as far as the kernel says.
+func memories(root fs.FS) []memory {
+	info, all := readFigures(root, "proc/meminfo"), cgroups(root)
+	if total := info["MemTotal:"] << 10; total > 0 {
+		all = append(all, memory{total, info["MemAvailable:"] << 10})
+	}
+	return all
 }
 
 // memory is a machine or a cgroup, in bytes. What the kernel can reclaim counts as available.

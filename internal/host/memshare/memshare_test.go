@@ -50,6 +50,22 @@ func TestBoundFollowsTheMachineAndItsCgroups(t *testing.T) {
 	}
 }
 
+func TestDefaultSizesShrinkBelowOneGiB(t *testing.T) {
+	for name, c := range map[string]struct {
+		root fstest.MapFS
+		want int64
+	}{
+		"large machine": {machine(32*gib, mib), 128 * mib},
+		"small machine": {machine(512*mib, 400*mib), 64 * mib},
+		"small cgroup":  {machine(32*gib, 30*gib, "proc/self/cgroup", "0::/", "sys/fs/cgroup/memory.max", 256*mib), 32 * mib},
+		"no /proc":      {fstest.MapFS{}, 128 * mib},
+	} {
+		if got := fit(c.root, 128*mib); got != c.want {
+			t.Errorf("%s: %d MiB, want %d", name, got/mib, c.want/mib)
+		}
+	}
+}
+
 func TestBoundReturnsWhenTheShortageEnds(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := &Cache{root: machine(32*gib, gib), least: 64 * mib}
