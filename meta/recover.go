@@ -76,6 +76,9 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	if !more {
 		in.S3.Digest, in.S3.Implied, in.S3.Kept = from.S3.Digest, from.S3.Implied, from.S3.Kept
 	}
+	if !more && in.IsFile() && tx.memo.level >= format.RestoredContent {
+		in.Original = from.Content()
+	}
 	tx.change(in)
 	rep := tx.attr(in)
 	rep.More = more

@@ -397,12 +397,14 @@ func (r *snapshotRestore) folder(dir *namePair) error {
 			return err
 		}
 	}
+	done := false
 	err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
-		dir.now, err = v.GetAttr(dir.now.Ino)
+		if dir.now, err = v.GetAttr(dir.now.Ino); err == nil {
+			done, err = query.IsRestored(v.At(r.snapshot.Number), v, dir.old.Ino, dir.now.Ino)
+		}
 		return err
 	})
-	differs := dir.now.Ino != dir.old.Ino || dir.now.Change != dir.old.Change
-	if err == nil && differs && access.MayChange(&dir.now, access.Alters) == nil {
+	if err == nil && !done && access.MayChange(&dir.now, access.Alters) == nil {
 		_, err = r.change(&meta.Recover{From: dir.old.Ino.In(r.snapshot.Slot()), Into: dir.now.Ino})
 	}
 	return err

@@ -33,7 +33,7 @@ func (d *Difference) folders() bool {
 const diffPage = 1024
 
 // Unchanged reports whether programs find the same at a name in two views. Only permissions and xattrs count of a folder. A
-// restored copy counts as its original: it has the same attributes, xattrs and extents.
+// restored copy counts as its original: it has the same attributes and xattrs, and the same row.Content or extents.
 func Unchanged(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 	switch {
 	case old.Ino == 0 || now.Ino == 0 || old.Mode != now.Mode || old.UID != now.UID || old.GID != now.GID || old.XattrBytes != now.XattrBytes:
@@ -45,8 +45,13 @@ func Unchanged(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 	case !old.IsDir() && (old.Size != now.Size || old.Mtime != now.Mtime || old.Rdev != now.Rdev):
 		return false, nil
 	}
+	was, errA := from.ExistingInode(old.Ino)
+	is, errB := to.ExistingInode(now.Ino)
+	if err := cmp.Or(errA, errB); err != nil {
+		return false, err
+	}
 	// A quota or a conversion raises the version of an inode, and a conversion moves its bytes. Neither sets its ctime.
-	sameBytes := old.IsDir() || old.Ino == now.Ino && old.Written == now.Written && old.IsFile()
+	sameBytes := old.IsDir() || old.IsFile() && was.Content() == is.Content() && (old.Ino == now.Ino || old.Alloc == now.Alloc)
 	if !sameBytes && old.Ino == now.Ino && old.Ctime == now.Ctime {
 		cl, err := to.ClusterRow()
 		if err != nil {
@@ -54,9 +59,27 @@ func Unchanged(from, to meta.View, old, now *dfs.Attr) (bool, error) {
 		}
 		sameBytes = cl.Level < format.DataVersions
 	}
-	a, errA := fingerprint(from, old.Ino, !sameBytes)
-	b, errB := fingerprint(to, now.Ino, !sameBytes)
+	a, errA := fingerprint(from, was, !sameBytes)
+	b, errB := fingerprint(to, is, !sameBytes)
 	return a == b, cmp.Or(errA, errB)
+}
+
+// IsRestored reports whether a folder of today has all that meta.Recover would give it of an old one, apart from the atime.
+func IsRestored(then, v meta.View, old, now dfs.Ino) (bool, error) {
+	was, errA := then.ExistingInode(old)
+	is, errB := v.ExistingInode(now)
+	if err := cmp.Or(errA, errB); err != nil {
+		return false, err
+	}
+	if old == now && was.Change == is.Change {
+		return true, nil
+	}
+	isOrContinuesIt := old == now || is.Descent.First != 0
+	sameMarks := was.Flags == is.Flags && was.S3.Digest == is.S3.Digest && was.S3.Implied == is.S3.Implied && was.S3.Kept == is.S3.Kept
+	if !isOrContinuesIt || !sameMarks || was.Mtime != is.Mtime || was.Layout != is.Layout {
+		return false, nil
+	}
+	return Unchanged(then, v, &was.Attr, &is.Attr)
 }
 
 // StillThere reports whether a file of a snapshot has a name today, and is unchanged.
@@ -70,11 +93,7 @@ func StillThere(v meta.View, then meta.View, ino dfs.Ino) (bool, error) {
 }
 
 // fingerprint hashes the target and the xattrs of an inode, and with extents those too.
-func fingerprint(v meta.View, ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err error) {
-	in, err := v.ExistingInode(ino)
-	if err != nil {
-		return sum, err
-	}
+func fingerprint(v meta.View, in *row.Inode, extents bool) (sum [sha256.Size]byte, err error) {
 	h := sha256.New()
 	fmt.Fprintf(h, "%q", in.Target)
 	var run dfs.Extent // a move joins the rows of a copy, and not old ones
@@ -82,7 +101,7 @@ func fingerprint(v meta.View, ino dfs.Ino, extents bool) (sum [sha256.Size]byte,
 		kind   byte
 		of     uint64
 		wanted bool
-	}{{row.KindXattr, uint64(ino), in.XattrBytes > 0}, {row.KindExtent, in.BodyOf(), extents}} {
+	}{{row.KindXattr, uint64(in.Ino), in.XattrBytes > 0}, {row.KindExtent, in.BodyOf(), extents}} {
 		if !rows.wanted {
 			continue
 		}

@@ -219,6 +219,7 @@ type Inode struct {
 	Held      bool    // it is in the trash, and counts for quotas because a program may have it open
 	Hides     bool    // a folder that closes a removed one below it; see markHiding
 	Descent   Descent // of a folder that a restore has made
+	Original  Content // of a file that a restore has made, until its bytes change
 	MovedAt   int64   // the second from which an object, or the files of a renamed folder, have had their keys
 	S3        objectMarks
 	Backlinks []Backlink
@@ -263,6 +264,7 @@ const (
 	inodeBacklinks
 	inodeMovedAt
 	inodeWroteAfter
+	inodeOriginal
 	inodeEnd
 )
 
@@ -293,6 +295,7 @@ func (in *Inode) Encode(b []byte) []byte {
 	set(inodeDescent, in.Descent != Descent{})
 	set(inodeMovedAt, in.MovedAt != 0)
 	set(inodeWroteAfter, in.WroteAfter != 0)
+	set(inodeOriginal, in.Original != Content{})
 	set(inodeObject, in.S3 != objectMarks{})
 	set(inodeBacklinks, len(in.Backlinks) > 0)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
@@ -354,6 +357,9 @@ func (in *Inode) Encode(b []byte) []byte {
 	}
 	if has&inodeWroteAfter != 0 {
 		b = binary.AppendUvarint(b, uint64(in.WroteAfter))
+	}
+	if has&inodeOriginal != 0 {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(in.Original.Ino)), in.Original.Written)
 	}
 	if has&inodeObject != 0 {
 		b = in.S3.encode(b)
@@ -445,6 +451,9 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 	if has&inodeWroteAfter != 0 {
 		in.WroteAfter = int64(d.positive())
 	}
+	if has&inodeOriginal != 0 {
+		in.Original = Content{dfs.Ino(d.positive()), d.Uvarint()}
+	}
 	if has&inodeObject != 0 {
 		in.S3.read(&d)
 		in.Flags |= in.S3.flags()
@@ -458,8 +467,17 @@ func (in *Inode) Decode(ino dfs.Ino, b []byte) error {
 // NewBytes notes that the command changes the bytes or the size of a file. No ETag outlives them.
 func (in *Inode) NewBytes() {
 	in.Written, in.S3.Digest, in.Edited = 0, object.Digest{}, in.Edited || in.S3.Digest.ETag != ""
-	in.Wrote = true
+	in.Wrote, in.Original = true, Content{}
 }
+
+// Content names the bytes that a file had after one write. The extents cannot do that, because repair and quotas move bytes.
+type Content struct {
+	Ino     dfs.Ino
+	Written uint64
+}
+
+// Content returns the name of a file's bytes, which a restored copy shares with its original.
+func (in *Inode) Content() Content { return cmp.Or(in.Original, Content{in.Ino, in.Written}) }
 
 // DatedBytes is the size from which a file has the time of its last write. Smaller ones never age, and most rows are theirs.
 const DatedBytes = 1 << 20

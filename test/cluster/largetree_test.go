@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dfs"
+	"dfs/client"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 )
@@ -59,6 +60,40 @@ func TestRestoreCountsTheNamesThatItPassesOver(t *testing.T) {
 		is(u, "restored, removed, unchanged", [...]uint64{last.Restored, last.Removed, last.Unchanged}, [...]uint64{files - 9, 1, 9 + 5*files + 9})
 		u.reads("/top/1/0/7", content(7, 600))
 		is(u, "the next plan", c.plan(&adminpb.Target{Folder: uint64(top)}, number), "")
+	})
+}
+
+func TestSecondRestoreChangesNothing(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		top := u.smallFiles(20)
+		inner := u.find(top, "1")
+		first := c.snapshot("first")
+		lower := u.find(inner, "0")
+		for name := range 20 {
+			u.unlink(lower, fmt.Sprint(name))
+		}
+		u.rmdir(inner, "0")
+		c.setQuota(adminpb.Quota_FOLDER, uint64(inner), dfs.Use{Files: 1000}) // so the restore has to move the bytes of the copies
+		target := &adminpb.Target{Folder: uint64(inner)}
+		c.ok(c.restore("top/1", first))
+		is(u, "the next plan", c.plan(target, first), "")
+
+		before := [...]dfs.Attr{u.attr(inner), u.attr(u.find(inner, "0"))}
+		c.ok(c.restore("top/1", first))
+		is(u, "the folders", [...]dfs.Attr{u.attr(inner), u.attr(u.find(inner, "0"))}, before)
+
+		// A copy of a copy is its original too, and one that was written is not, whatever its size and mtime say.
+		second := c.snapshot("second")
+		u.unlink(u.find(inner, "0"), "3")
+		c.ok(c.restore("top/1", second))
+		is(u, "the plan for a copy of a copy", c.plan(target, first), "")
+		was := u.attr(u.find(u.find(inner, "0"), "7"))
+		u.writeFile("/top/1/0/7", content(8, 600))
+		_, err := u.fs.SetAttr(t.Context(), dfs.Cred{}, was.Ino, client.SetAttr{Mtime: &was.Mtime})
+		u.ok("utime", err)
+		c.ok(c.restore("top/1", first))
+		u.reads("/top/1/0/7", content(7, 600))
 	})
 }
 

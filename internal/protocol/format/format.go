@@ -142,5 +142,6 @@ const (
 	TrustRules            = 14 // an access key can trust the tokens of an OpenID Connect issuer
 	GrantOrder            = 14 // tokens, certificates, S3 keys and buckets record their place among the snapshots
 	Feed                  = 14 // sessions report the files that they have closed, and the masters serve the change feed
+	RestoredContent       = 14 // a restored file names the version whose bytes it has
 	ClosingFoldersOutside = 14 // a limited session can remove a folder that is closed by one outside its subvolume
 )
