@@ -19,7 +19,10 @@ func (fs *FS) evictLoop() {
 			fs.life.Journal.Load().Trim()
 			trimmed = time.Now()
 		}
-		fs.returnLeases(slices.Concat(fs.evict(fs.leases.LeastUsed()), fs.leases.TakeEvicted(), trimPageLeases(fs))...)
+		old := fs.leases.LeastUsed()
+		back := fs.evict(slices.Clone(old))
+		fs.kernel.EvictNames(old)
+		fs.returnLeases(slices.Concat(back, fs.leases.TakeEvicted(), trimPageLeases(fs))...)
 	}
 }
 

@@ -39,6 +39,7 @@ type kernelNames struct {
 	// inherited is until when the kernel may have unknown names of any folder, from an earlier process
 	// of this mount.
 	inherited atomic.Int64
+	evicting  atomic.Bool // EvictNames is at work
 
 	mu       sync.Mutex
 	periods  [2]namesPeriod // this one, and the one before
@@ -298,6 +299,25 @@ func (k *Cache) ExpireNames(folder dfs.Ino) {
 			}
 		}
 	}
+}
+
+// EvictNames begins to expire the names of those inodes that are folders, so that their leases can be evicted. Else such
+// folders would take the room of the files that a walk is about to use. And the kernel would keep names of evicted files, for
+// which it requests attributes one by one: only lookups make the client list a folder.
+//
+// It does not wait, because a request may hold a folder's lock for long. It does nothing while an earlier call is at work: the
+// folders stay the oldest, so the next eviction names them again.
+func (k *Cache) EvictNames(inos []dfs.Ino) {
+	inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return !k.HasNames(ino) })
+	if len(inos) == 0 || !k.names.evicting.CompareAndSwap(false, true) {
+		return
+	}
+	k.life.Tasks.Go(func() {
+		defer k.names.evicting.Store(false)
+		for _, folder := range inos {
+			k.ExpireNames(folder)
+		}
+	})
 }
 
 // expireTaken expires names that the kernel forgets by itself when the time left is over.
