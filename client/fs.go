@@ -283,6 +283,9 @@ type Stats struct {
 	CommitWaits  uint64 // waits until the leader has the queued changes
 	Recalls      uint64
 	Timeouts     Timeouts
+
+	MetadataBytes int64 // of cached names, attributes and extents
+	MetadataLimit int64 // their present bound: see Config.MetadataBytes and Config.MetadataBound
 }
 
 // Timeouts counts how often a lease has gone without what it had waited for. Other clients cannot wait for ever.
@@ -303,6 +306,7 @@ func (fs *FS) Stats() Stats {
 	}
 	counts := fs.leases.Counts()
 	st.Leases, st.Timeouts = counts.Inodes, Timeouts{Pages: fs.kernel.LateDrops.Load(), Writes: counts.LateParts, Names: fs.kernel.LateNames.Load()}
+	st.MetadataBytes, st.MetadataLimit = counts.Bytes+fs.extents.Used.Load(), fs.leases.Metadata.Load()
 	read := fs.fetcher.Stats()
 	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct
 	st.FetchedBytes, st.Unforeseen = read.Bytes, read.Unforeseen

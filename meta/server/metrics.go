@@ -70,6 +70,12 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 		}
 		return 0
 	})
+	gauge("leases_limit", "Leases that this leader has room for now; 0 on others.", func() float64 {
+		if l := s.leading.Load(); l != nil {
+			return float64(l.leases.Most())
+		}
+		return 0
+	})
 	gauge("feed_bytes", "Bytes of the latest events, which this master keeps for the change feed.", func() float64 { return float64(s.node.Events().Bytes()) })
 	gauge("feed_readers", "Readers of the change feed that wait at this leader; 0 on others.", func() float64 {
 		if l := s.leading.Load(); l != nil {

@@ -186,6 +186,7 @@ func TestLeasesStayWithinTheMemoryOfTheLeader(t *testing.T) {
 			}
 		}
 		is(maker, "lost sessions", cr.lost(), 0)
+		is(maker, "the bound in the metrics", c.metric("leases_limit"), most)
 	})
 }
 

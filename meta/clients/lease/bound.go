@@ -139,7 +139,8 @@ func (t *Table) SetMost(most int) {
 	t.cfg.Most = most
 }
 
-func (t *Table) most() int {
+// Most returns the present bound of the leases of all sessions.
+func (t *Table) Most() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.cfg.Most
@@ -150,7 +151,7 @@ const sessionMostMax = 4 << 20
 
 // SessionMost returns how many leases one session can have. A client caches half as many, so one that has the table to itself
 // evicts by its own order before the leader does.
-func (t *Table) SessionMost() int { return sessionMost(t.most()) }
+func (t *Table) SessionMost() int { return sessionMost(t.Most()) }
 
 func sessionMost(most int) int { return min(max(most, PerSessionMax), sessionMostMax) }
 
@@ -161,7 +162,7 @@ func (t *Table) isFullLocked(s *session) bool { return len(s.leases) >= sessionM
 
 // Trim frees what the table need not keep. The leader calls it about once a second.
 func (t *Table) Trim() {
-	t.RecallUnused(t.most() / 2) // clients know better than the leader which leases they need
+	t.RecallUnused(t.Most() / 2) // clients know better than the leader which leases they need
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
