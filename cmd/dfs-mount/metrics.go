@@ -41,6 +41,8 @@ func (m clientMetrics) Collect(out chan<- prometheus.Metric) {
 	counter("dfs_client_disk_cache_hit_bytes_total", "Bytes that the disk cache has returned.", disk.Hit)
 	counter("dfs_client_disk_cache_missed_bytes_total", "Bytes that the disk cache did not have.", disk.Missed)
 	counter("dfs_client_disk_cache_errors_total", "Failed or late reads and writes of the disk cache, and damaged pages.", disk.Errors)
+	gauge("dfs_client_metadata_cache_bytes", "Memory that cached names, attributes and extents take.", st.MetadataBytes)
+	gauge("dfs_client_metadata_cache_limit_bytes", "Memory that the metadata cache may take now.", st.MetadataLimit)
 	gauge("dfs_client_disk_cache_bytes", "Space that the disk cache takes.", disk.Used)
 	gauge("dfs_client_disk_cache_limit_bytes", "Space that the disk cache may take; 0 without one.", disk.Limit)
 }
