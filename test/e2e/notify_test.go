@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -175,7 +176,12 @@ func TestNotifyRaisesTheEventsOfExt4(t *testing.T) {
 	}
 	step := func() {
 		change := randomChange(r)
-		if got, want := change(a), change(local); (got == nil) != (want == nil) {
+		got := change(a)
+		// A child of another test would keep the file open until its exec, and so move CLOSE_WRITE into a later step.
+		syscall.ForkLock.RLock()
+		want := change(local)
+		syscall.ForkLock.RUnlock()
+		if (got == nil) != (want == nil) {
 			t.Fatalf("dfs says %v, ext4 %v", got, want)
 		}
 	}
