@@ -105,8 +105,8 @@ func newCommand() *cobra.Command {
 			if memory != "" && cfg.Memory < server.DefaultMemory {
 				return cli.Usagef("--memory=%s: want at least 1GiB, for example 8GiB", memory)
 			}
-			if has := machineMemory(); has > 0 && cfg.Memory > max(has, server.DefaultMemory) {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: --memory=%s is more than the %d MiB of this machine: the kernel may kill this master\n", memory, has>>20)
+			if has := uint64(memshare.Total()); cfg.Memory > max(has, server.DefaultMemory) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: --memory=%s is more than the %d MiB of this machine or container: the kernel may kill this master\n", memory, has>>20)
 			}
 			if !cmd.Flags().Changed("page-listen") {
 				cfg.PageListen = pageBeside(cfg.Listen)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
@@ -53,12 +52,4 @@ func memoryLimit(memory, used uint64) int64 {
 		return int64(limit)
 	}
 	return int64(used + used/3)
-}
-
-// machineMemory returns the bytes of this machine's memory; 0 if the kernel does not say.
-func machineMemory() uint64 {
-	var kib uint64
-	info, _ := os.ReadFile("/proc/meminfo")
-	_, _ = fmt.Sscanf(string(info), "MemTotal: %d kB", &kib)
-	return kib << 10
 }

@@ -44,11 +44,6 @@ func (r *reader) Get(key []byte) ([]byte, error) {
 	if value, known := r.recent.get(key); known {
 		return value, nil
 	}
-	return r.stored(key)
-}
-
-// stored is Get from Pebble.
-func (r *reader) stored(key []byte) ([]byte, error) {
 	r.close()
 	r.key = prefixed(r.key, key)
 	v, closer, err := r.src.Get(r.key)

@@ -4,6 +4,7 @@ package memshare
 
 import (
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"slices"
@@ -29,11 +30,18 @@ const smallBelow = 1 << 30
 func Fit(bytes int64) int64 { return fit(os.DirFS("/"), bytes) }
 
 func fit(root fs.FS, bytes int64) int64 {
-	total := int64(smallBelow)
+	return bytes * (min(total(root), smallBelow) >> 20) / (smallBelow >> 20)
+}
+
+// Total returns the bytes of the machine, or the limit of the process's cgroup if that is less; math.MaxInt64 if the kernel does not say.
+func Total() int64 { return total(os.DirFS("/")) }
+
+func total(root fs.FS) int64 {
+	least := int64(math.MaxInt64)
 	for _, m := range memories(root) {
-		total = min(total, m.total)
+		least = min(least, m.total)
 	}
-	return bytes * (total >> 20) / (smallBelow >> 20)
+	return least
 }
 
 // Cache is the bound of one cache. It is safe for concurrent use.
