@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/fuse/internal/caller"
 )
 
 // movedFolders lets programs use folders that another mount has moved.
@@ -17,7 +18,8 @@ import (
 // then repeats the whole call once.
 //
 // In that second attempt the mount answers with a stand-in: another node for the same folder, which has no place yet. The
-// kernel may cache nothing of a stand-in, and the next lookup replaces it by the real node.
+// kernel may cache nothing of a stand-in, and the next lookup replaces it by the real node. A call such as mkdir(2) gets no second
+// attempt for the name that it makes, so there the first one gets the stand-in.
 //
 // No request says that it is a second attempt. A lookup counts as one if all of this holds:
 //
@@ -132,7 +134,7 @@ func (fs *fileSystem) placeFolder(r *request, ino dfs.Ino, e entry) (standIn uin
 	case here && !locked:
 		fs.places.tell(node, e, true)
 		return 0
-	case repeats && locked:
+	case repeats && locked, hasOneAttempt(r.pid, e.name):
 		standIn = fs.moved.newStandIn(ino)
 	case fs.places.above(node, e.folder): // the kernel refuses a ring with ELOOP
 		standIn = fs.moved.newStandIn(ino)
@@ -145,6 +147,15 @@ func (fs *fileSystem) placeFolder(r *request, ino dfs.Ino, e entry) (standIn uin
 		fs.places.tell(standIn, e, true)
 	}
 	return standIn
+}
+
+// hasOneAttempt reports whether the kernel would hand ESTALE from a thread's lookup of a name to the program.
+func hasOneAttempt(thread uint32, name string) bool {
+	if !caller.NeedsFreeName(thread) {
+		return false
+	}
+	isNew, _ := caller.CreatesName(thread, name)
+	return isNew
 }
 
 // isLocked reports whether the kernel holds the lock of a node.

@@ -81,7 +81,7 @@ func (fs *fileSystem) movedMeanwhile(r *request, cred dfs.Cred, e entry, attr *d
 		still, err := fs.client.Lookup(r, cred, fs.ino(other.folder), other.name)
 		is = err != nil || still.Ino != attr.Ino
 	}
-	is = is && !caller.MakesLink(r.pid) // that fails with EEXIST by itself, and the kernel would not repeat it
+	is = is && !caller.NeedsFreeName(r.pid)
 	if is {
 		fs.askAgain(e.folder, attemptsFor) // that request ends the row of lookups, so the second attempt succeeds
 	} else {

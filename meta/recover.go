@@ -36,6 +36,7 @@ func (o *Recover) source(v View) (View, *row.Inode, error) {
 	return old, from, err
 }
 
+// apply and query.IsRestored must agree on what a folder gets.
 func (o *Recover) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err

@@ -67,6 +67,32 @@ func walkBesideRenames(t *testing.T, a, b string) {
 	}
 }
 
+// The kernel cannot move a folder while a program changes the folder that it was in, and it does not repeat these calls.
+func TestNameOfAMovedFolderIsTaken(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	mkdir(t, a+"/from")
+	mkdir(t, a+"/to")
+	must(t, os.WriteFile(a+"/file", nil, 0o644))
+	spin(t, 1, func(int) error { return errors.Join(unix.Mkdir(a+"/from/busy", 0o755), unix.Rmdir(a+"/from/busy")) })
+	for call, create := range map[string]func(string) error{
+		"mkdir":   func(name string) error { return unix.Mkdir(name+"/", 0o755) },
+		"mknod":   func(name string) error { return unix.Mkfifo(name, 0o644) },
+		"link":    func(name string) error { return unix.Link(a+"/file", name) },
+		"symlink": func(name string) error { return unix.Symlink("file", name) },
+	} {
+		for round := range 10 {
+			from, to := fmt.Sprint("/from/", call, round), fmt.Sprint("/to/", call, round)
+			mkdir(t, a+from+"/below")
+			must(t, unix.Rename(b+from, b+to))
+			if err := create(a + to); !errors.Is(err, unix.EEXIST) {
+				t.Errorf("%s, round %d: %v, want EEXIST", call, round, err)
+			}
+			must(t, unix.Access(a+to+"/below", unix.F_OK))
+		}
+	}
+}
+
 // The kernel must not find one inode at source and target, and report success by itself.
 func TestSameRenameOnTwoMountsHasOneWinner(t *testing.T) {
 	t.Parallel()

@@ -80,21 +80,22 @@ func IgnoresCloseError(thread uint32) bool { return !CallOf(thread).is(unix.SYS_
 // ReadsLink reports whether a thread is known to be in readlink(2).
 func ReadsLink(thread uint32) bool {
 	const readlink = 89
-	return isIn(thread, unix.SYS_READLINKAT, readlink)
+	return isIn(thread, []int{unix.SYS_READLINKAT}, readlink)
 }
 
-// MakesLink reports whether a thread is known to be in link(2).
-func MakesLink(thread uint32) bool {
-	const link = 86
-	return isIn(thread, unix.SYS_LINKAT, link)
+// NeedsFreeName reports whether a thread is known to be in mkdir(2), mknod(2), link(2) or symlink(2). The kernel fails these with
+// EEXIST if it finds the new name, and does not repeat them if that lookup fails with ESTALE (fs/namei.c, filename_create).
+func NeedsFreeName(thread uint32) bool {
+	const mkdir, link, symlink, mknod = 83, 86, 88, 133
+	return isIn(thread, []int{unix.SYS_MKDIRAT, unix.SYS_LINKAT, unix.SYS_SYMLINKAT, unix.SYS_MKNODAT}, mkdir, link, symlink, mknod)
 }
 
-// isIn reports whether a thread is known to be in a call, or in its older form, which arm64 lacks.
-func isIn(thread uint32, number, older int) bool {
+// isIn reports whether a thread is known to be in one of some calls, or of their older forms, which arm64 lacks.
+func isIn(thread uint32, numbers []int, older ...int) bool {
 	text, _ := readCall(thread, sleepPoll, sleepWithin)
 	call, _, known := parseCall(string(text))
-	isOlder := call == older && runtime.GOARCH == "amd64"
-	return known && (call == number || isOlder)
+	isOlder := slices.Contains(older, call) && runtime.GOARCH == "amd64"
+	return known && (slices.Contains(numbers, call) || isOlder)
 }
 
 // MayBeInFault reports whether a thread may be waiting in a page fault. That holds for each thread that the mount cannot trace.
