@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	iofs "io/fs"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -58,8 +57,8 @@ func (r refused) Unwrap() error { return r.error }
 func (t *troubles) try(fn func() error) error {
 	for {
 		err := fn()
-		if err == nil || errors.Is(err, iofs.ErrNotExist) {
-			return err
+		if err == nil {
+			return nil
 		}
 		if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); !t.hold(err) || !full {
 			return refused{err}

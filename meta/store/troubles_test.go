@@ -56,7 +56,7 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 
 // A store whose disk refuses all writes tries once a second. Close ends it, and reports the unwritten rows.
 func TestStoreOnADiskThatRefusesAllCloses(t *testing.T) {
-	for _, rule := range []string{"write *.sst err=EIO", "sync *.sst err=EIO", "open *.sst err=EROFS", "write *.sst err=ENOSPC"} {
+	for _, rule := range []string{"write *.sst err=EIO", "sync *.sst err=EIO", "open *.sst err=EROFS", "open *.sst err=ENOENT", "write *.sst err=ENOSPC"} {
 		t.Run(rule, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				mem := disk.NewMem()
