@@ -112,6 +112,7 @@ type dev struct {
 	chunks  []*chunkserver.Server // nil: taken away by SIGUSR1
 	ends    []func() error
 
+	masterEnded  chan error // gets the reason of each master that could not go on
 	gatewayEnded <-chan struct{}
 	browser      string // how to use the page for buckets; empty: there is none
 	host         string // of the clients that end with this process, except for the mount
@@ -199,8 +200,12 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	toggle := make(chan os.Signal, 1)
 	signal.Notify(toggle, syscall.SIGUSR1)
 	defer signal.Stop(toggle)
-	for {
+	for mastersLeft := len(d.masters); ; {
 		select {
+		case err := <-d.masterEnded:
+			if mastersLeft--; mastersLeft == 0 {
+				return fmt.Errorf("no master is left: %w", err)
+			}
 		case <-toggle:
 			if err := d.toggle(ctx); err != nil {
 				return err
@@ -232,6 +237,7 @@ func (d *dev) startServers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.masterEnded = make(chan error, len(addrs))
 	for i, addr := range addrs {
 		name := fmt.Sprintf("master-%d", i+1)
 		cfg := metaserver.Config{
@@ -253,7 +259,7 @@ func (d *dev) startServers(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		d.onEnd(s.Close)
+		d.watchMaster(name, s)
 	}
 	d.masters = addrs
 	if err := os.WriteFile(file, []byte(strings.Join(addrs, ",")+"\n"), 0o644); err != nil {
@@ -274,6 +280,27 @@ func (d *dev) startServers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// watchMaster closes a master that must not go on, as its own process would. One whose folder was removed, for example,
+// would acknowledge changes that no disk keeps.
+func (d *dev) watchMaster(name string, s *metaserver.Server) {
+	ending, closed := make(chan struct{}), make(chan error, 1)
+	go func() {
+		select {
+		case <-ending:
+			closed <- s.Close()
+		case <-s.Done():
+			d.logger.Error("a master has ended", "node", name, "err", s.Err())
+			_ = s.Close() // its reason matters more
+			d.masterEnded <- fmt.Errorf("%s: %w", name, s.Err())
+			close(closed)
+		}
+	}()
+	d.onEnd(func() error {
+		close(ending)
+		return <-closed
+	})
 }
 
 // dropOldCertificates has all parts enrol again with a master that was just restored. Its CA was lost with its folder.

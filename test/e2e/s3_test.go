@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -256,6 +257,25 @@ func TestS3ServeReplacesItsMountAfterACrash(t *testing.T) {
 		})
 		_, _ = cmd.Process.Kill(), cmd.Wait()
 		must(t, err)
+	}
+}
+
+// Its master can still write to the files that it has open. So it would acknowledge what the next start does not have.
+func TestS3ServeEndsWhenItsFolderIsRemoved(t *testing.T) {
+	t.Parallel()
+	addrs, err := loopback.Free(1)
+	must(t, cmp.Or(err, buildS3()))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	dir, program := t.TempDir(), filepath.Join(binaries, "dfs")
+	var log strings.Builder
+	cmd := exec.CommandContext(ctx, program, "serve", "--dir", dir, "--listen", addrs[0])
+	cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + s3Secret}, &log
+	must(t, cmd.Start())
+	must(t, eventually(3*time.Minute, "the port", func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }))
+	must(t, eventually(10*time.Second, "the removal", func() error { return os.RemoveAll(dir) }))
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(log.String(), "no master is left: master-1: the data in") {
+		t.Errorf("want exit code 1 and the reason: %v\n%s", err, &log)
 	}
 }
 
