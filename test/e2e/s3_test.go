@@ -271,8 +271,11 @@ func TestS3ServeEndsWhenItsFolderIsRemoved(t *testing.T) {
 	var log strings.Builder
 	cmd := exec.CommandContext(ctx, program, "serve", "--dir", dir, "--listen", addrs[0])
 	cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + s3Secret}, &log
+	out, err := cmd.StdoutPipe()
+	must(t, err)
 	must(t, cmd.Start())
-	must(t, eventually(3*time.Minute, "the port", func() error { return exec.Command(program, "serve", "--ready", "--listen", addrs[0]).Run() }))
+	_, err = out.Read(make([]byte, 1)) // it announces itself when its start is over; the port opens earlier
+	must(t, err)
 	must(t, eventually(10*time.Second, "the removal", func() error { return os.RemoveAll(dir) }))
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(log.String(), "no master is left: master-1: the data in") {
 		t.Errorf("want exit code 1 and the reason: %v\n%s", err, &log)
