@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -112,11 +113,14 @@ type dev struct {
 	chunks  []*chunkserver.Server // nil: taken away by SIGUSR1
 	ends    []func() error
 
-	masterEnded  chan error // gets the reason of each master that could not go on
+	mastersLeft  atomic.Int32
+	abort        context.CancelCauseFunc // ends the command, also while it starts
 	gatewayEnded <-chan struct{}
 	browser      string // how to use the page for buckets; empty: there is none
 	host         string // of the clients that end with this process, except for the mount
 }
+
+var errNoMaster = errors.New("no master is left")
 
 // ownHost begins dev.host. The rest differs for each run.
 const ownHost = "built-in#"
@@ -172,14 +176,20 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &dev{o: o, logger: logger, host: ownHost + rand.Text()[:6]}
-	defer func() { err = errors.Join(err, d.end()) }()
-	ctx := cmd.Context()
+	ctx, abort := context.WithCancelCause(cmd.Context())
+	defer abort(nil)
+	d := &dev{o: o, logger: logger, host: ownHost + rand.Text()[:6], abort: abort}
+	defer func() {
+		if cause := context.Cause(ctx); errors.Is(cause, errNoMaster) { // any other error follows from it
+			err = cause
+		}
+		err = errors.Join(err, d.end())
+	}()
 	if err := d.startServers(ctx); err != nil {
 		return err
 	}
 	if err := d.waitHealthy(ctx); err != nil {
-		if ctx.Err() != nil { // a signal ended the wait
+		if ctx.Err() != nil { // a signal or the last master ended the wait
 			fmt.Fprintln(cmd.ErrOrStderr(), "ending ...")
 			return nil
 		}
@@ -196,16 +206,14 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if s3 = ". " + s3 + " && aws s3 ls"; s3Err != nil { // the cluster is of use without it
 		s3 = "none: " + s3Err.Error()
 	}
-	d.announce(cmd, s3)
+	if ctx.Err() == nil {
+		d.announce(cmd, s3)
+	}
 	toggle := make(chan os.Signal, 1)
 	signal.Notify(toggle, syscall.SIGUSR1)
 	defer signal.Stop(toggle)
-	for mastersLeft := len(d.masters); ; {
+	for {
 		select {
-		case err := <-d.masterEnded:
-			if mastersLeft--; mastersLeft == 0 {
-				return fmt.Errorf("no master is left: %w", err)
-			}
 		case <-toggle:
 			if err := d.toggle(ctx); err != nil {
 				return err
@@ -237,7 +245,7 @@ func (d *dev) startServers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.masterEnded = make(chan error, len(addrs))
+	d.mastersLeft.Store(int32(len(addrs)))
 	for i, addr := range addrs {
 		name := fmt.Sprintf("master-%d", i+1)
 		cfg := metaserver.Config{
@@ -292,8 +300,10 @@ func (d *dev) watchMaster(name string, s *metaserver.Server) {
 			closed <- s.Close()
 		case <-s.Done():
 			d.logger.Error("a master has ended", "node", name, "err", s.Err())
+			if d.mastersLeft.Add(-1) == 0 {
+				d.abort(fmt.Errorf("%w: %s: %w", errNoMaster, name, s.Err()))
+			}
 			_ = s.Close() // its reason matters more
-			d.masterEnded <- fmt.Errorf("%s: %w", name, s.Err())
 			close(closed)
 		}
 	}()

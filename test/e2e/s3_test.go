@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -263,22 +264,34 @@ func TestS3ServeReplacesItsMountAfterACrash(t *testing.T) {
 // Its master can still write to the files that it has open. So it would acknowledge what the next start does not have.
 func TestS3ServeEndsWhenItsFolderIsRemoved(t *testing.T) {
 	t.Parallel()
-	addrs, err := loopback.Free(1)
-	must(t, cmp.Or(err, buildS3()))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	dir, program := t.TempDir(), filepath.Join(binaries, "dfs")
-	var log strings.Builder
-	cmd := exec.CommandContext(ctx, program, "serve", "--dir", dir, "--listen", addrs[0])
-	cmd.Env, cmd.Stderr = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + s3Secret}, &log
-	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	_, err = out.Read(make([]byte, 1)) // it announces itself when its start is over; the port opens earlier
-	must(t, err)
-	must(t, eventually(10*time.Second, "the removal", func() error { return os.RemoveAll(dir) }))
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(log.String(), "no master is left: master-1: the data in") {
-		t.Errorf("want exit code 1 and the reason: %v\n%s", err, &log)
+	must(t, buildS3())
+	stuck := t.TempDir() // has a gateway that never answers, so the start does not end
+	command(t, "/", "cp", filepath.Join(binaries, "dfs"), stuck)
+	must(t, os.WriteFile(filepath.Join(stuck, "dfs-s3"), []byte("#!/bin/sh\necho starting >&2\nexec sleep 600\n"), 0o755))
+	for _, c := range []struct{ name, programs, sign string }{{"while it starts", stuck, "starting"}, {"while it serves", binaries, "dfs is up"}} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			addrs, err := loopback.Free(1)
+			must(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			dir := t.TempDir()
+			cmd := exec.CommandContext(ctx, filepath.Join(c.programs, "dfs"), "serve", "--dir", dir, "--listen", addrs[0])
+			cmd.Env = []string{"HOME=" + dir, "MINIO_ROOT_USER=" + s3ID, "MINIO_ROOT_PASSWORD=" + s3Secret}
+			out, err := cmd.StdoutPipe()
+			must(t, err)
+			cmd.Stderr = cmd.Stdout
+			must(t, cmd.Start())
+			log := ""
+			for lines := bufio.NewScanner(out); lines.Scan(); log += lines.Text() + "\n" {
+				if strings.HasPrefix(lines.Text(), c.sign) {
+					must(t, eventually(10*time.Second, "the removal", func() error { return os.RemoveAll(dir) }))
+				}
+			}
+			if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(log, "no master is left: master-1: the data in") {
+				t.Errorf("want exit code 1 and the reason: %v\n%s", err, log)
+			}
+		})
 	}
 }
 
