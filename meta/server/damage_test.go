@@ -145,9 +145,13 @@ func (w *ward) awaitReason(code string, i int) {
 	w.await(code, func() bool { return w.says(code, wardName(i)) })
 }
 
+// awaitVoters also asks each master, because the leader may not have noticed a quick restart yet.
 func (w *ward) awaitVoters() {
 	w.t.Helper()
 	w.await("vote of all masters", func() bool {
+		if slices.ContainsFunc(w.masters, func(s *Server) bool { return s == nil || s.node.Status().Leader == 0 }) {
+			return false
+		}
 		all := w.status().GetMasters()
 		return len(all) == len(w.masters) && !slices.ContainsFunc(all, func(m *adminpb.Master) bool { return !m.Alive || m.Role == "learner" })
 	})
