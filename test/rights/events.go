@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -17,7 +18,13 @@ import (
 type feed struct {
 	first, last string             // cursors: of the round's beginning, and of the last check
 	recent      listers            // who could list what at some moment since that check
-	then        map[string]listers // recent, for the cursor of each event
+	then        map[string]listers // recent, for each event, by idOf
+}
+
+// idOf is the cursor of an event without its era. The era changes when a master leads that has run for only some seconds.
+func idOf(e *metapb.FeedEvent) string {
+	_, place, _ := strings.Cut(e.Cursor, "-")
+	return place
 }
 
 // listers has the folders that users can list, with each folder above them.
@@ -65,7 +72,7 @@ func (w *world) checkEvents() error {
 		return err
 	}
 	for _, e := range fresh {
-		f.then[e.Cursor] = f.recent
+		f.then[idOf(e)] = f.recent
 	}
 	today := map[uint64]*node{}
 	for _, n := range w.tree.folders() {
@@ -80,10 +87,10 @@ func (w *world) checkEvents() error {
 		}
 		hidden := maps.Clone(f.then)
 		for _, e := range events {
-			delete(hidden, e.Cursor)
+			delete(hidden, idOf(e))
 			for _, name := range []*metapb.FeedName{e.Name, e.From} {
 				if folder := name.GetFolder(); folder != 0 && u.ID != 0 {
-					if w.count("events shown"); !f.then[e.Cursor][lister{u.ID, folder}] || !today[folder].listable(u) {
+					if w.count("events shown"); !f.then[idOf(e)][lister{u.ID, folder}] || !today[folder].listable(u) {
 						return fmt.Errorf("user %d gets a forbidden name: %v", u.ID, e)
 					}
 				}
