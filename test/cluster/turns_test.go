@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +13,15 @@ import (
 	"dfs/client"
 	"dfs/internal/base/virtualtime"
 )
+
+// timed is slowly for a test that holds a duration to a close bound. It runs alone and on one processor. With two, a busy
+// machine cuts a message into more writes, and a Wire delays each: an fsync then takes 3.2 round trips instead of 2.6.
+func timed(t *testing.T, o Options, f func(t *testing.T, c *Cluster)) {
+	t.Helper()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	o.ChunkServers, o.Mem = 3, true
+	virtualtime.Test(t, func(t *testing.T) { f(t, Start(t, o)) })
+}
 
 // trips returns the round trips that each of n things has taken since a time.
 func trips(t *testing.T, began time.Time, lag time.Duration, n int) float64 {
@@ -55,7 +65,7 @@ func TestFileIsHandedOverInFewRoundTrips(t *testing.T) {
 
 func handOver(t *testing.T, lag time.Duration, most float64) {
 	t.Helper()
-	slowly(t, func(t *testing.T, c *Cluster) {
+	timed(t, Options{Lag: timesLag, SessionTTL: 3 * time.Second}, func(t *testing.T, c *Cluster) {
 		const files = 200
 		a, _ := c.awayBy(t, lag, "A")
 		b, _ := c.awayBy(t, lag, "B")
@@ -162,7 +172,7 @@ func TestFilesThatAreClosedTogetherShareRecords(t *testing.T) {
 }
 
 func TestNewFilesAreSyncedInTwoRoundTripsAndOutliveTheirClient(t *testing.T) {
-	slowly(t, func(t *testing.T, c *Cluster) {
+	timed(t, Options{Lag: timesLag, SessionTTL: 3 * time.Second}, func(t *testing.T, c *Cluster) {
 		const files = 200
 		a, w := c.away(t, "A")
 		dir := a.mkdir(dfs.RootIno, "dir")
@@ -175,7 +185,7 @@ func TestNewFilesAreSyncedInTwoRoundTripsAndOutliveTheirClient(t *testing.T) {
 			t.Errorf("%.1f round trips for each file", each)
 		}
 		// The last one replaces the first, and the leader gets the rename but no commit.
-		for early := false; !early; {
+		for early := false; !early && !t.Failed(); {
 			before := a.fs.Stats().Append.Early
 			a.save(dir, "new", content(files, 3000), true)
 			early = a.fs.Stats().Append.Early > before

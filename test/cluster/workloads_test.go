@@ -137,10 +137,9 @@ func workloads() []workload {
 
 // Without a heuristic, the log of this test shows what that heuristic wins and costs, on any machine.
 func TestWorkloadsTakeFewRoundTrips(t *testing.T) {
-	t.Parallel()
 	for _, w := range workloads() {
 		t.Run(w.name, func(t *testing.T) {
-			inMemory(t, Options{Wires: lagging(workloadTrip)}, func(t *testing.T, c *Cluster) {
+			timed(t, Options{Lag: workloadTrip}, func(t *testing.T, c *Cluster) {
 				users := make([]user, w.mounts)
 				for i := range users {
 					users[i], _ = c.awayBy(t, workloadTrip, fmt.Sprint(i))
