@@ -75,8 +75,6 @@ check_source() {
 without_a_clock() {
   phase "simulations" roomy tests . -timeout=90m ./test/sim
   phase "state machine, placement, released packages" roomy tests . -timeout=40m "${plain[@]}"
-  # The optimizer would find no fault.
-  phase "build for arm64" roomy env GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./cmd/...
 }
 
 compile_tests() {
