@@ -16,9 +16,10 @@ table_of_calls='^Test(AllWaysToWrite|RandomProgram)'
 # The S3 clients in the gateway's tests reach nothing but the gateway.
 own_network=(-exec "unshare --net sh -c 'ip link set lo up && exec \"\$@\"' sh")
 
-# find_packages lists the packages that no phase names, so a new package needs no change here.
+# find_packages lists the packages that no phase names, so a new package needs no change here. The slowest are late in
+# the alphabet. They start first, so that none runs alone at the end.
 find_packages() {
-  mapfile -t packages < <(go list -e ./... | grep -vxFf <(go list -e "${plain[@]}" "${rules[@]}" "${mounts[@]}" ./client ./test/{cluster,sim,e2e}))
+  mapfile -t packages < <(go list -e ./... | grep -vxFf <(go list -e "${plain[@]}" "${rules[@]}" "${mounts[@]}" ./client ./test/{cluster,sim,e2e}) | sort -r)
 }
 
 watchers=(inotifywait:inotify-tools strace:strace node:nodejs syncthing:syncthing) # the programs of the tests of notify
@@ -52,7 +53,8 @@ check_modules() {
   go mod verify >/dev/null
 }
 
-staticcheck() { env -C "$1" "$(go tool -n -modfile=scripts/tools.mod staticcheck)" ./...; }
+# "go tool" would ignore the compiler's flags, and so compile the standard library once more.
+staticcheck() { go run -modfile=scripts/tools.mod -exec "env -C $1" honnef.co/go/tools/cmd/staticcheck ./...; }
 
 # lint MODULE: with a cold cache s3 takes minutes, because both tools analyze all its dependencies.
 lint() {
@@ -77,20 +79,23 @@ without_a_clock() {
   phase "state machine, placement, released packages" roomy tests . -timeout=40m "${plain[@]}"
 }
 
+# compile MODULE ARGUMENT... fills the build cache. Unlike "go build" it links nothing.
+compile() { roomy go -C "$1" list -export "${@:2}" >/dev/null; }
+
 compile_tests() {
   local module
-  for module in . s3 csi mirror; do go -C $module list -tags suite -test -export ./... >/dev/null; done
+  for module in . s3 csi mirror; do compile $module -tags suite -test ./...; done
 }
 
 test_all() {
   phase "tools" install_tools &
-  phase "build" roomy go build ./cmd/...
-  phase "build of the gateway" roomy go -C s3 build ./...
-  phase "build of dfs-mirror" roomy go -C mirror build ./...
+  phase "build" compile . ./cmd/...
+  phase "build of the gateway" compile s3 ./...
+  phase "build of dfs-mirror" compile mirror ./...
   wait
   find_packages
   # The tests on mounts wait much, and the idle work fills their pauses.
-  idle phase "build of the tests" roomy compile_tests &
+  idle phase "build of the tests" compile_tests &
   idle check_source &
   idle without_a_clock &
   phase "real mounts" tests . -timeout=55m -parallel 6 ./test/e2e
@@ -120,10 +125,11 @@ test_quick() {
 test_race() {
   phase "tools" scripts/install-tools gcc:gcc fusermount3:fuse3
   find_packages
-  phase "race: build" roomy env CGO_ENABLED=1 go build -race -tags pebblegozstd ./cmd/...
-  idle phase "race: core of the clusters" race . ./test/cluster "${core_flags[@]}" &
+  CGO_ENABLED=1 phase "race: build" compile . -race -tags pebblegozstd ./cmd/...
   # TestScripts runs whole clusters in real time, which the race detector slows down too much.
   phase "race: packages" race . -p 3 -skip '^TestScripts$' "${packages[@]}"
+  # Each of these two uses one core.
+  idle phase "race: core of the clusters" race . ./test/cluster "${core_flags[@]}" &
   phase "race: client" race . ./client -rapid.checks 20
   phase "race: daemons below real mounts" tests . -parallel 3 -run "$table_of_calls" ./test/e2e -race.programs
 }

@@ -22,7 +22,7 @@ func TestGoProgramUsesTheRepositoryByItsAddress(t *testing.T) {
 	} else { // by its address, all of dfs would be compiled again
 		script = strings.ReplaceAll(script, "git.example.com/team/dfs.git@main", repository())
 	}
-	command(t, dir, "env", "GOPRIVATE=git.example.com", "GOFLAGS=-buildvcs=false", "GIT_CONFIG_COUNT=1",
+	command(t, dir, "env", "GOPRIVATE=git.example.com", "GOFLAGS="+os.Getenv("GOFLAGS")+" -buildvcs=false", "GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url.file://"+repository()+".insteadOf", "GIT_CONFIG_VALUE_0=https://git.example.com/team/dfs",
 		"sh", "-ec", script)
 	c := newCluster(t, options{masters: 1})

@@ -40,7 +40,7 @@ func TestReleasedGoPackagesAreCompatible(t *testing.T) {
 			if name != "dfs" {
 				pkg += "/" + strings.ReplaceAll(name, "-", "/")
 			}
-			cmd := exec.Command("go", "tool", "-modfile=scripts/tools.mod", "apidiff", "-incompatible", unzip(t, file), pkg)
+			cmd := exec.Command("go", "run", "-modfile=scripts/tools.mod", "golang.org/x/exp/cmd/apidiff", "-incompatible", unzip(t, file), pkg)
 			cmd.Dir = filepath.Join("..", "..")
 			cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as the release was built; the race detector's run sets 1
 			var stderr bytes.Buffer
